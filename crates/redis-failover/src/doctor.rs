@@ -10,6 +10,7 @@ mod finding;
 mod parameter;
 mod rounds;
 mod rules;
+mod users;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //!
 //! Passwords are kept only to be compared, and nothing here prints them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use failover_core::event::Health;
@@ -12,6 +12,7 @@ use secrecy::{ExposeSecret, SecretString};
 use sha2::{Digest as _, Sha256};
 
 use super::parameter::Parameter;
+use super::users::AclUser;
 use crate::redis::{self, CommandSet, ErrorKind, Frame, ServerInfo, Version, fields};
 use crate::tls::NearEnds;
 
@@ -98,6 +99,7 @@ pub(super) enum Topic {
     Subscribers,
     Rights,
     Accounts,
+    Users,
 }
 
 impl Topic {
@@ -109,6 +111,7 @@ impl Topic {
             Self::Subscribers => ("PUBSUB NUMSUB", "+pubsub|numsub"),
             Self::Rights => ("ACL DRYRUN", "+acl|dryrun"),
             Self::Accounts => ("ACL GETUSER", "+acl|getuser"),
+            Self::Users => ("ACL LIST", "+acl|list"),
         }
     }
 }
@@ -195,6 +198,10 @@ pub(super) struct Answers {
     pub(super) rights: BTreeMap<Right, Allowed>,
     /// By name; `None`: it has no such user.
     pub(super) accounts: BTreeMap<String, Option<Account>>,
+    /// All enabled users, by name.
+    pub(super) users: Option<BTreeMap<String, AclUser>>,
+    /// The names of the loaded modules. Servers before Redis 6 do not report them.
+    pub(super) modules: Option<BTreeSet<String>>,
     /// Set for a master whose offset was read twice.
     pub(super) growth: Option<Growth>,
     /// The unanswered queries, each with the reason as a sentence.
@@ -217,6 +224,8 @@ impl Answers {
             hello_subscribers: None,
             rights: BTreeMap::new(),
             accounts: BTreeMap::new(),
+            users: None,
+            modules: None,
             growth: None,
             unanswered: BTreeMap::new(),
         }
@@ -278,6 +287,9 @@ impl Answers {
             (Some(text), _) => {
                 let pairs = fields(text).map(|(key, value)| (key.to_owned(), value.to_owned()));
                 self.info = pairs.collect();
+                let is_recent = |server| is_at_least(server, Version::new(6, 0, 0));
+                self.modules =
+                    self.server.as_ref().is_some_and(is_recent).then(|| module_names(text));
             }
             (None, Some(refusal)) => {
                 self.unanswered.insert(Topic::Info, refusal.to_string());
@@ -376,6 +388,15 @@ impl Answers {
         }
     }
 
+    /// The answer to `ACL LIST`.
+    pub(super) fn read_users(&mut self, frame: &Frame) {
+        if let Some(refusal) = frame.refusal() {
+            self.unanswered.insert(Topic::Users, refusal.to_string());
+        } else if let Frame::Array(lines) = frame {
+            self.users = Some(AclUser::read_all(lines));
+        }
+    }
+
     pub(super) fn read_account(&mut self, name: &str, frame: &Frame) {
         if let Some(refusal) = frame.refusal() {
             self.unanswered.insert(Topic::Accounts, refusal.to_string());
@@ -393,6 +414,14 @@ pub(super) fn has_users(server: &ServerInfo) -> bool {
 /// Whether the server is Valkey, or Redis of at least this version.
 pub(super) fn is_at_least(server: &ServerInfo, version: Version) -> bool {
     redis::is_at_least(server.flavor, server.parsed_version(), version)
+}
+
+fn module_names(info: &[u8]) -> BTreeSet<String> {
+    let modules = fields(info).filter(|(key, _)| *key == "module");
+    modules
+        .filter_map(|(_, value)| value.strip_prefix("name=")?.split(',').next())
+        .map(str::to_owned)
+        .collect()
 }
 
 fn text(frame: &Frame) -> Option<String> {

@@ -157,6 +157,16 @@ impl Asker<'_> {
                 }
             }
         }
+        if self.on_request && answers.server.as_ref().is_some_and(has_users) {
+            let asked = timeout_at(until, interview.ask(&[question(&["ACL", "LIST"])])).await;
+            match asked.unwrap_or_else(|_| Err(timeout_error(SECOND_TIMEOUT))) {
+                Ok(frames) => frames.iter().for_each(|frame| answers.read_users(frame)),
+                Err(why) => {
+                    answers.unanswered.insert(Topic::Users, describe_error(&why));
+                    return Examined { addr, result: Ok(answers) };
+                }
+            }
+        }
         if addr == *growing && self.on_request {
             let looked = self.growth(&mut interview, &answers, info_received_at);
             answers.growth = timeout_at(until, looked).await.ok().flatten();

@@ -70,6 +70,8 @@ pub(crate) enum Code {
     ReplicaEvicts,
     FewerClients,
     SettingsDiffer,
+    UsersDiffer,
+    MissingModules,
     VersionsApart,
     NotAsked,
 }

@@ -13,6 +13,7 @@ mod replication;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod unreplicated;
 
 use failover_core::addr::Addr;
 use failover_core::policy::Policy;
@@ -38,7 +39,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 38] = [
+const RULES: [DoctorRule; 40] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -77,6 +78,8 @@ const RULES: [DoctorRule; 38] = [
     replication::writable,
     settings::differ,
     settings::versions,
+    unreplicated::modules,
+    unreplicated::users,
 ];
 
 pub(super) fn all(case: &Case<'_>) -> Vec<Finding> {

@@ -407,6 +407,75 @@ fn a_server_that_does_not_let_the_program_in_is_found() {
 }
 
 #[test]
+fn users_that_a_replica_would_refuse_are_found() {
+    on_each_kind(|kind| {
+        let mut group = Group::start_with(kind, 1, &saved());
+        let (name, replica) = (group.master.addr(), group.replicas[0].addr());
+        let daemon = guard(&group, &[]);
+        let set = |server: &Server, rules: &str| {
+            server.cmd(&Vec::from_iter(["ACL", "SETUSER"].into_iter().chain(rules.split(' '))));
+        };
+        set(&group.master, "shop on >secret-42 ~a:* ~b:* +@read +@write -keys");
+        set(&group.master, "former off");
+        for (rules, difference) in [
+            ("reports on nopass", "is missing or off"),
+            ("shop >another-43", "is missing or off"),
+            ("shop on", "has other passwords"),
+            ("shop >secret-42 ~b:* +@write", "has other rules"),
+        ] {
+            set(&group.replicas[0], rules);
+            let found = wait_for_finding(&daemon, &name, "users_differ", Some(&replica));
+            assert_has(&found, "message", &[&format!("(\"shop\" {difference})")]);
+            assert!(!found.to_string().contains('#'), "{found}");
+        }
+        // The same rights, given in another order and loaded from a file.
+        set(&group.replicas[0], "shop ~a:* +@read -keys");
+        group.replicas[0].cmd(&["CONFIG", "REWRITE"]);
+        group.replicas[0].shutdown();
+        group.replicas[0].restart();
+        let found = findings(&daemon, &name);
+        assert!(found.iter().all(|found| found["code"] != "users_differ"), "{found:#?}");
+    });
+}
+
+/// A module that only registers its name.
+const EMPTY_MODULE: &str = r#"
+int RedisModule_OnLoad(void **context, void *arguments, int count) {
+    int (*find)(const char *, void *) = context[0];
+    void (*set_name)(void *, const char *, int, int);
+    find("RedisModule_SetModuleAttribs", &set_name);
+    set_name(context, NAME, 1, 1);
+    return 0;
+}
+"#;
+
+#[test]
+fn modules_that_a_replica_lacks_are_found() {
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join("module.c"), EMPTY_MODULE).expect("it is written");
+    let [bloom, json] = ["bloom", "json"].map(|name| {
+        let mut cc = child::command("cc");
+        cc.args(["-shared", "-fPIC", &format!("-DNAME=\"{name}\""), "-o", name, "module.c"]);
+        assert!(cc.current_dir(&dir).status().expect("cc is installed").success());
+        dir.path().join(name).display().to_string()
+    });
+    on_each_kind(|kind| {
+        let group = Group::start_with(kind, 1, &saved().set("enable-module-command", "yes"));
+        let (name, replica) = (group.master.addr(), &group.replicas[0]);
+        let daemon = guard(&group, &[]);
+        group.master.cmd(&["MODULE", "LOAD", &bloom]);
+        group.master.cmd(&["MODULE", "LOAD", &json]);
+        for (missing, next) in [(r#"("bloom" and "json")"#, &bloom), (r#"("json")"#, &json)] {
+            let found = wait_for_finding(&daemon, &name, "missing_modules", Some(&replica.addr()));
+            assert_has(&found, "message", &[missing]);
+            replica.cmd(&["MODULE", "LOAD", next]);
+        }
+        let found = findings(&daemon, &name);
+        assert!(found.iter().all(|found| found["code"] != "missing_modules"), "{found:#?}");
+    });
+}
+
+#[test]
 fn missing_rights_are_found_with_the_line_that_grants_them() {
     on_each_kind(|kind| {
         let rules = "on >secret-42 resetkeys resetchannels -@all +ping +info +client|setname +config|get +acl|dryrun \

@@ -330,7 +330,7 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
         }
         for (topic, why) in &answers.unanswered {
             let matters = match topic {
-                Topic::Info | Topic::Settings | Topic::Rights => true,
+                Topic::Info | Topic::Settings | Topic::Rights | Topic::Users => true,
                 // Without any channel there is no subscriber.
                 Topic::Subscribers => answers.info_number("pubsub_channels") != Some(0),
                 Topic::Accounts => undecided.contains(addr),
