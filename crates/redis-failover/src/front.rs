@@ -4,6 +4,7 @@
 //! threads, one per core, so that the fronts and the loop do not delay each other.
 
 mod dial;
+mod name_check;
 
 use std::num::NonZero;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use crate::routed_group::{ChangeStatus, RoutedGroup};
 use crate::thread_priority;
 use crate::tls::Certificates;
 use dial::ServerDialer;
+use name_check::NamedServers;
 
 pub use failover_front::{Front, Role, Route, Settings};
 
@@ -41,12 +43,13 @@ pub(crate) struct RouteUpdater {
     max_lag_bytes: u64,
     /// The last master seen while no change was in progress.
     settled: Option<Arc<str>>,
+    named: Arc<NamedServers>,
 }
 
 impl RouteUpdater {
-    pub(crate) fn new(max_lag_bytes: u64) -> (Self, watch::Receiver<Route>) {
+    fn new(max_lag_bytes: u64) -> (Self, watch::Receiver<Route>) {
         let (route, known) = watch::channel(Route::default());
-        (Self { route, max_lag_bytes, settled: None }, known)
+        (Self { route, max_lag_bytes, settled: None, named: Arc::default() }, known)
     }
 
     /// Whether a front still uses the route.
@@ -61,6 +64,7 @@ impl RouteUpdater {
 
     /// Updates the route from the current state of the group.
     pub(crate) fn update(&mut self, group: RoutedGroup) {
+        self.named.update(group.processes());
         let replicas = group.readable(self.max_lag_bytes).collect();
         let RoutedGroup { master, status, .. } = group;
         let is_replaced = status != ChangeStatus::Settled;
@@ -98,17 +102,16 @@ impl RouteUpdater {
     }
 }
 
-/// Creates a front that connects to servers with the group's TLS settings.
-pub(crate) fn for_group(
-    config: &FrontConfig,
-    route: watch::Receiver<Route>,
-    logins: &Logins,
-) -> Front {
-    let dialer = Arc::new(ServerDialer::new(&config.group, logins.clone()));
-    Front::new(config.settings.clone(), route).dial_with(move |addr| {
+/// Creates a front that connects to servers with the group's TLS settings, and the source of its route.
+pub(crate) fn for_group(config: &FrontConfig, logins: &Logins) -> (Front, RouteUpdater) {
+    let (updater, route) = RouteUpdater::new(config.max_lag_bytes);
+    let named = Arc::clone(&updater.named);
+    let dialer = Arc::new(ServerDialer::new(&config.group, logins.clone(), named));
+    let front = Front::new(config.settings.clone(), route).dial_with(move |addr| {
         let dialer = Arc::clone(&dialer);
         async move { dialer.open(addr).await }
-    })
+    });
+    (front, updater)
 }
 
 /// Serves fronts until the program stops, inside a node or standalone. Clients are served on separate threads, and each

@@ -12,7 +12,7 @@ use tokio::sync::{broadcast, watch};
 
 use crate::config::{Config, FrontConfig};
 use crate::feed::Feed;
-use crate::front::{Front, RouteUpdater, for_group};
+use crate::front::{Front, for_group};
 use crate::hooks::{Dispatcher, HookView, Hooks};
 #[cfg(feature = "http")]
 use crate::http;
@@ -97,10 +97,10 @@ impl Guard {
     /// # }
     /// ```
     pub fn front(&self, config: &FrontConfig) -> Front {
-        let (updater, route) = RouteUpdater::new(config.max_lag_bytes);
+        let (front, updater) = for_group(config, &self.logins);
         let feed = Feed::open(Arc::clone(&self.published), &self.notices);
         drop(until_stopped(self.tasks.signal(), updater.follow(feed, config.group.clone())));
-        for_group(config, route, &self.logins)
+        front
     }
 
     /// All notices from now on. A receiver that is too slow loses the oldest, and is told how many.

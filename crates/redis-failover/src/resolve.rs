@@ -18,6 +18,8 @@ const RESOLVING_MAX: usize = 64;
 /// Maximum number of concurrent lookups that no connection waits for, and the pause before each: 50 in a second.
 const BACKGROUND_MAX: usize = 4;
 const BACKGROUND_PAUSE: Duration = Duration::from_millis(80);
+/// The pause between two lookups of a name that may be outdated.
+pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of addresses of a name that are tried. `localhost` has two; a name with many belongs to a load
 /// balancer.
 pub(crate) const SOCKETS_MAX: usize = 4;

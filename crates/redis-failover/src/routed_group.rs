@@ -1,9 +1,9 @@
 //! Which servers of a group clients are sent to, by fronts, load balancers and the answers to Sentinel clients.
 
 use std::borrow::Cow;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
+use failover_core::addr::Addr;
 use failover_core::view::{GroupView, State, StatusView};
 use serde::Deserialize;
 
@@ -34,9 +34,17 @@ struct RoutedInstance {
     lag_bytes: Option<u64>,
     /// Nodes of older releases do not send this.
     follows: Option<Arc<str>>,
+    run_id: Option<String>,
     replication_id: Option<String>,
     #[serde(default)]
     eligible: bool,
+}
+
+/// What changes when a server restarts. LedisDB has no run id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ServerProcess {
+    pub(crate) run_id: Option<String>,
+    pub(crate) state: State,
 }
 
 impl From<&GroupView> for RoutedGroup {
@@ -48,6 +56,7 @@ impl From<&GroupView> for RoutedGroup {
             link: instance.link.map(Cow::from),
             lag_bytes: instance.lag_bytes,
             follows: instance.follows.as_ref().map(|addr| addr.to_string().into()),
+            run_id: instance.run_id.clone(),
             replication_id: instance.replication_id.clone(),
             eligible: instance.eligible,
         });
@@ -66,6 +75,13 @@ impl From<&GroupView> for RoutedGroup {
 }
 
 impl RoutedGroup {
+    /// The process of each instance.
+    pub(crate) fn processes(&self) -> impl Iterator<Item = (Addr, ServerProcess)> {
+        self.instances.iter().filter_map(|RoutedInstance { addr, run_id, state, .. }| {
+            Some((addr.parse().ok()?, ServerProcess { run_id: run_id.clone(), state: *state }))
+        })
+    }
+
     /// The replicas that clients may read from. A `max_lag_bytes` of 0 is no limit.
     pub(crate) fn readable(&self, max_lag_bytes: u64) -> impl Iterator<Item = Arc<str>> {
         let is_readable = move |instance: &&RoutedInstance| {
@@ -90,8 +106,10 @@ impl RoutedGroup {
             .iter()
             .filter(|one| one.role == "master" || one.eligible)
             .chain([master]);
-        let is_linked_name =
-            |of: &str| replica.link.as_deref() == Some("up") && of.parse::<SocketAddr>().is_err();
+        let is_linked_name = |of: &str| {
+            replica.link.as_deref() == Some("up")
+                && of.parse::<Addr>().is_ok_and(|of| of.socket().is_none())
+        };
         replica.follows.as_ref().is_some_and(|of| find(of).is_none() || is_linked_name(of))
             && master.replication_id.is_some()
             && own.all(|one| one.replication_id != replica.replication_id)

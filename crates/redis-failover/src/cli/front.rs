@@ -115,9 +115,8 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
     let lost = |error| Failure::new(Exit::NotAsked, format!("signals cannot be received: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(lost)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(lost)?;
-    let (mut updater, route) = RouteUpdater::new(config.max_lag_bytes);
     let group = config.group.clone();
-    let front = for_group(&config, route, logins);
+    let (front, mut updater) = for_group(&config, logins);
     let (stop, stopped) = watch::channel(false);
     let serving = tokio::task::spawn_blocking(move || {
         serve(vec![(config, front)], false, None, &Arc::default(), stopped);

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -16,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::either::Either;
 
+use super::name_check::NamedServers;
 use crate::redis::Logins;
 use crate::tls::Tls;
 
@@ -33,6 +35,7 @@ const ANSWER_BYTES_MAX: usize = 1024;
 pub(super) struct ServerDialer {
     group: String,
     logins: Logins,
+    named: Arc<NamedServers>,
     /// A server has answered without TLS, so this check is no longer needed.
     is_plain: AtomicBool,
     /// The servers that cannot be used now.
@@ -62,26 +65,27 @@ impl From<io::Error> for DialError {
 }
 
 impl ServerDialer {
-    pub(super) fn new(group: &str, logins: Logins) -> Self {
+    pub(super) fn new(group: &str, logins: Logins, named: Arc<NamedServers>) -> Self {
         let (is_plain, problems) = (AtomicBool::default(), Mutex::default());
-        Self { group: group.to_owned(), logins, is_plain, problems }
+        Self { group: group.to_owned(), logins, named, is_plain, problems }
     }
 
     pub(super) async fn open(&self, addr: Arc<str>) -> Result<Stream, NotOpened> {
         let connected = self.connect(&addr).await;
         self.log_problem(&addr, connected.as_ref().err());
-        connected.map_err(|error| match error {
-            DialError::Gone(_) | DialError::Silent(_) => NotOpened::NotNow,
-            DialError::Refused(_) => NotOpened::NoTls,
-        })
+        match connected {
+            Ok((stream, socket)) => Ok(self.named.checked(&addr, socket, stream)),
+            Err(DialError::Gone(_) | DialError::Silent(_)) => Err(NotOpened::NotNow),
+            Err(DialError::Refused(_)) => Err(NotOpened::NoTls),
+        }
     }
 
-    async fn connect(&self, addr: &str) -> Result<Stream, DialError> {
+    async fn connect(&self, addr: &str) -> Result<(Stream, SocketAddr), DialError> {
         // The group may be registered later, and have certificates of its own then.
         let tls = GroupName::new(&self.group).ok().and_then(|group| self.logins.tls_of(&group));
         match tls {
             Some(tls) if tls.is_optional() => match answers_without_tls(addr).await? {
-                true => Ok(Either::Left(connect_tcp(addr).await?)),
+                true => connect_plain(addr).await,
                 false => connect_tls(&tls, addr).await,
             },
             Some(tls) => connect_tls(&tls, addr).await,
@@ -94,7 +98,7 @@ impl ServerDialer {
                     }
                     self.is_plain.store(true, Ordering::Relaxed);
                 }
-                Ok(Either::Left(connect_tcp(addr).await?))
+                connect_plain(addr).await
             }
         }
     }
@@ -129,7 +133,13 @@ async fn answers_without_tls(addr: &str) -> io::Result<bool> {
     Ok(timeout(ANSWER_TIMEOUT, send_reset(&mut stream)).await?.is_ok())
 }
 
-async fn connect_tls(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
+async fn connect_plain(addr: &str) -> Result<(Stream, SocketAddr), DialError> {
+    let stream = connect_tcp(addr).await?;
+    let peer = stream.peer_addr()?;
+    Ok((Either::Left(stream), peer))
+}
+
+async fn connect_tls(tls: &Tls, addr: &str) -> Result<(Stream, SocketAddr), DialError> {
     let host = addr.parse::<Addr>().map_err(io::Error::other)?.host().to_owned();
     let (name, tls) = (tls.name_of(&host), tls.outgoing());
     let failed = |error: io::Error| match tls.explain(name, &error) {
@@ -150,11 +160,12 @@ async fn connect_tls(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
     // server closes only one.
     for _ in 0..2 {
         let socket = connect_tcp(addr).await?;
+        let peer = socket.peer_addr()?;
         let deadline = Instant::now() + TLS_TIMEOUT;
         let agreed = timeout_at(deadline, tls.connect(name, socket)).await.map_err(silent)?;
         let mut stream = agreed.map_err(failed)?;
         match timeout_at(deadline, send_reset(&mut stream)).await.map_err(silent)?.map_err(failed) {
-            Ok(()) => return Ok(Either::Right(stream as Box<dyn Connection>)),
+            Ok(()) => return Ok((Either::Right(stream as Box<dyn Connection>), peer)),
             Err(DialError::Gone(_)) => {}
             Err(failed) => return Err(failed),
         }

@@ -17,7 +17,7 @@ use crate::doctor::{Examiner, Rounds};
 use crate::driver::{Driver, FIRST_REQUEST};
 use crate::events::Events;
 use crate::feed::Feed;
-use crate::front::{self, RouteUpdater};
+use crate::front;
 use crate::hello;
 use crate::hooks::{
     self, Dispatcher, FailoverPlan, HandlerError, HookCall, Hooks, LocalEvents, MasterChange,
@@ -321,10 +321,9 @@ impl Builder {
         if !config.fronts.is_empty() {
             let mut fronts = Vec::new();
             for front in config.fronts.clone() {
-                let (updater, route) = RouteUpdater::new(front.max_lag_bytes);
+                let (serving, updater) = front::for_group(&front, &logins);
                 let feed = Feed::open(Arc::clone(&published), &notices);
                 tasks.spawn_until_stopped(updater.follow(feed, front.group.clone()));
-                let serving = front::for_group(&front, route, &logins);
                 fronts.push((front, serving));
             }
             let (stopped, counter) = (stop.subscribe(), Arc::clone(&published.connections().front));

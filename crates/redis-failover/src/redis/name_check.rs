@@ -7,7 +7,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::event::Event;
@@ -18,10 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::context::ProbeContext;
 use super::dial::connect_first;
 use super::info::ServerInfo;
-use crate::resolve::Resolver;
-
-/// The pause between two lookups of one name.
-const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+use crate::resolve::{LOOKUP_INTERVAL, Resolver};
 
 /// The check of one name. It runs in the background until it is dropped.
 #[derive(Default)]
@@ -124,6 +120,8 @@ async fn other_name_at(socket: SocketAddr, addr: &Addr, resolver: &Resolver) -> 
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use tokio::net::TcpListener;
     use tokio::time::timeout;
 

@@ -314,7 +314,8 @@ impl Task {
         let Some(other) = other else { return false };
         if !was_outdated {
             tracing::warn!(
-                "{addr} leads to {socket}, where {other} runs now; it counts as down until its name leads elsewhere"
+                "{addr} leads to {socket}, where {other} runs now; it counts as refusing connections until its name \
+                 leads elsewhere"
             );
         }
         self.probe_context.resolver.mark_stale(addr);

@@ -6,6 +6,7 @@ use redis::{Connection, RedisError};
 use serde_json::json;
 
 use crate::common::child::{Owned, command};
+use crate::common::daemon::Launch;
 use crate::common::netns::Host;
 use crate::common::ports::Port;
 use crate::common::scenario::{
@@ -138,7 +139,11 @@ impl Ledger {
 }
 
 fn connect(port: u16) -> Connection {
-    let client = redis::Client::open(format!("redis://127.0.0.1:{port}/")).expect("a URL");
+    connect_to(&format!("127.0.0.1:{port}"))
+}
+
+fn connect_to(addr: &str) -> Connection {
+    let client = redis::Client::open(format!("redis://{addr}/")).expect("a URL");
     wait_until("the front accepts connections", PATIENCE, || client.get_connection().ok())
 }
 
@@ -408,6 +413,44 @@ fn the_command_leaves_a_master_that_is_cut_off_together_with_the_node_that_it_fo
         network.join(&cut_off, &others);
         holds_for(Duration::from_secs(2), "they stay there", || writes_to(servers[master]));
         wait_until_settled(&cluster, &name, &servers, &servers[master].addr());
+    }
+}
+
+/// Containers get each other's addresses, and their names lag behind. No failover changes the route.
+#[test]
+fn clients_leave_a_server_that_was_reached_by_the_outdated_name_of_the_master() {
+    let Some(network) = Network::start(3) else { return };
+    let (here, mut hosts) = (network.host(0), [network.host(1), network.host(2)]);
+    let start = |hosts: [&Host; 2]| {
+        hosts.map(|host| Server::start(ServerKind::Redis, &Options::new().on(host).at(6379)))
+    };
+    let mut servers = start(hosts);
+    here.let_name_mean("db", hosts[0]);
+    let args = ["-masters=db:6379", &format!("-addr={}:0", here.ip())];
+    let node =
+        Daemon::try_start(&Launch { host: Some(here), ..Launch::of(&args) }).expect("it starts");
+    let listen = format!("{}:6379", here.ip());
+    let mut front = here.command(Daemon::binary());
+    front.args(["front", "--group", "db:6379", "--listen", &listen]);
+    front.args(["--nodes", &format!("http://{}", node.http())]);
+    let _front = Owned::start(front).expect("the program can be started");
+    let (mut writer, mut subscriber) = (connect_to(&listen), connect_to(&listen));
+    let mut subscriber = subscriber.as_pubsub();
+    subscriber.subscribe("news").expect("it subscribes");
+    let mut wait_for_clients = |server: &Server| {
+        wait_until("both clients reach the server", PATIENCE, || {
+            redis::cmd("SET").arg("a").arg(1).exec(&mut writer).ok()?;
+            let has_write = server.cmd(&["EXISTS", "a"]) == "1";
+            (has_write && server.cmd(&["PUBLISH", "news", "a"]) == "1").then_some(())
+        });
+    };
+    for _ in 0..3 {
+        drop(servers);
+        hosts.reverse();
+        servers = start(hosts);
+        wait_for_clients(&servers[1]);
+        here.let_name_mean("db", hosts[0]);
+        wait_for_clients(&servers[0]);
     }
 }
 
