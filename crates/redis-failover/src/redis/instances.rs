@@ -138,6 +138,7 @@ impl Instances {
         }
         self.probe_context.unannounced.remove(addr);
         self.probe_context.own_names.remove(addr);
+        self.probe_context.resolver.forget(addr);
     }
 
     /// Probes a server. Replaces a probe that was not sent yet.

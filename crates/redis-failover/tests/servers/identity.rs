@@ -195,3 +195,27 @@ fn a_replica_that_found_another_master_under_an_outdated_name_is_brought_back() 
     }
     assert!(daemon.log().contains("on its host that name has led to another server"));
 }
+
+#[test]
+fn a_group_that_is_added_again_is_not_looked_for_at_its_old_address() {
+    let Some(network) = Network::start(3) else { return };
+    let here = network.host(0);
+    let servers = [1, 2]
+        .map(|at| Server::start(ServerKind::Redis, &Options::new().on(network.host(at)).at(PORT)));
+    here.give_name("db", &[&servers[1].ip()]);
+    let name = format!("db:{PORT}");
+    let daemon = guard_on(here, &name);
+    let first_run_id = || {
+        let view =
+            daemon.wait_for(&name, PATIENCE, |view| view["instances"][0]["run_id"].is_string());
+        view["instances"][0]["run_id"].clone()
+    };
+    first_run_id();
+    let path = format!("/master?masters={name}");
+    for server in servers.iter().cycle().take(3) {
+        assert_eq!(daemon.delete(&path).status, 200);
+        here.give_name("db", &[&server.ip()]);
+        assert_eq!(daemon.post(&path, "").status, 200);
+        assert_eq!(first_run_id(), *server.info("server")["run_id"]);
+    }
+}
