@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::storage::LogFlushed;
+use rustix::io::Errno;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
@@ -21,6 +22,10 @@ pub(super) const JOBS_MAX: usize = 256;
 /// After this time without a job, the last committed entry is noted on disk. Otherwise a node that is killed days later would
 /// show the record without its last change, until a leader is elected.
 const QUIET: Duration = Duration::from_millis(500);
+
+/// A write waits this often and this long until a file can be opened: ten minutes in all.
+const OPEN_ATTEMPTS_MAX: u32 = 6000;
+const OPEN_PAUSE: Duration = Duration::from_millis(100);
 
 /// Receives the result when a job is on disk.
 pub(super) type OnWritten = oneshot::Sender<Result<(), String>>;
@@ -170,8 +175,28 @@ impl DiskWriter {
                 break;
             }
         }
-        let Err(error) = self.writes.count(|| self.file.append(&parts)) else { return Ok(()) };
+        let Err(error) = self.writes.clone().count(|| self.append(&parts)) else { return Ok(()) };
         Err(self.failure.get_or_init(|| self.unwritable(&error)).clone())
+    }
+
+    /// Tries again while no file can be opened. That concerns only the replacement of a full file, which can be repeated.
+    fn append(&mut self, parts: &[StoreChange<'_>]) -> io::Result<()> {
+        let lacks_files = |error: &io::Error| {
+            matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+        };
+        for attempt in 1..OPEN_ATTEMPTS_MAX {
+            let written = self.file.append(parts);
+            if !written.as_ref().is_err_and(lacks_files) || self.jobs.is_closed() {
+                return written;
+            }
+            if attempt == 1 {
+                tracing::warn!(
+                    "the Raft store waits until it can open a file: raise the limit of open files"
+                );
+            }
+            std::thread::sleep(OPEN_PAUSE);
+        }
+        self.file.append(parts)
     }
 
     fn unwritable(&self, error: &io::Error) -> String {
