@@ -28,6 +28,7 @@ mod settings;
 mod tests;
 mod tls;
 mod value;
+mod warnings;
 
 use std::fmt;
 use std::path::{Path, PathBuf};

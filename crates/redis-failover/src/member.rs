@@ -57,9 +57,6 @@ pub(crate) struct MemberContext {
 impl MemberParts {
     /// A single node. Its broker sends no events, and no other node calls it.
     pub(crate) fn alone(config: &Config, http: Option<SocketAddr>) -> Self {
-        if let Some(warning) = config.unused_cluster_warning() {
-            tracing::warn!("{warning}");
-        }
         let (node, http) = (NodeId::new(&config.node), http_addr(config, http, None));
         let (_, broker_events) = mpsc::channel(1);
         let (_, inbound) = mpsc::channel(1);

@@ -51,10 +51,6 @@ fn summary(config: &Config) -> String {
         0 => "no groups".to_owned(),
         count => counted(count, "group"),
     };
-    let warning = config.unused_cluster_warning().map(|warning| format!("\nwarning: {warning}"));
-    format!(
-        "the settings are valid: {groups}, broker {}{}",
-        config.broker,
-        warning.unwrap_or_default()
-    )
+    let valid = format!("the settings are valid: {groups}, broker {}", config.broker);
+    [vec![valid], config.warnings()].concat().join("\nwarning: ")
 }

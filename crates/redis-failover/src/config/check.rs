@@ -33,22 +33,6 @@ impl Config {
         }
     }
 
-    /// A warning if this node runs alone although it has settings for a cluster.
-    pub(crate) fn unused_cluster_warning(&self) -> Option<String> {
-        let (key, fix) = match self.broker {
-            BrokerKind::Raft | BrokerKind::Zk | BrokerKind::Etcd => return None,
-            _ if !self.raft.cluster.is_empty() => {
-                ("raft_cluster", "raft_addr and broker = \"raft\"")
-            }
-            _ if !self.zk.addr.is_empty() => ("zk_addr", "broker = \"zk\""),
-            _ if !self.etcd.addr.is_empty() => ("etcd_addr", "broker = \"etcd\""),
-            BrokerKind::None => return None,
-        };
-        Some(format!(
-            "{key} is not used, and this node acts alone; several such nodes may promote different replicas: set {fix}"
-        ))
-    }
-
     /// With a store, a node is named by its address for other nodes, or else by the address of its HTTP API.
     pub(super) fn check_name(&self) -> Result<(), InvalidSetting> {
         let problem = |message| {

@@ -210,6 +210,9 @@ impl Builder {
             stop,
             sentinel_port,
         };
+        for warning in config.warnings() {
+            tracing::warn!("{warning}");
+        }
         let wanted = registration_request(&config)?;
         let http_addr = listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let member = match config.broker {

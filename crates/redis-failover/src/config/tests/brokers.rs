@@ -77,8 +77,22 @@ fn a_single_node_warns_of_settings_for_a_cluster() {
         (&["-etcd_addr=a"], None),
         (&["-config", SHIPPED], None),
     ] {
-        let warning = flags(args).unused_cluster_warning();
+        let warning = flags(args).warnings().pop();
         assert_eq!(warning.as_deref().and_then(|text| text.split(' ').next()), key, "{args:?}");
+    }
+}
+
+#[test]
+fn an_invalid_port_is_warned_of() {
+    let invalid =
+        |what: &str| [format!("{what} has an invalid port: write a number from 1 to 65535")];
+    for port in ["218100", "0", "2l81", ""] {
+        let zk = flags(&[&format!("-zk_addr=a,b:{port},c:1,fd00::1,[::1],[::1]:1")]);
+        assert_eq!(zk.warnings(), invalid("address 2 of zk_addr"), "{port}");
+        let etcd = flags(&[&format!("-etcd_addr=http://a:{port}/,http://b")]);
+        assert_eq!(etcd.warnings(), invalid("address 1 of etcd_addr"), "{port}");
+        let webhook = file_ok(&format!("[[webhook]]\nurl = 'http://pager:{port}/T0KEN'"));
+        assert_eq!(webhook.warnings(), invalid("the url of the webhook \"pager\""), "{port}");
     }
 }
 
