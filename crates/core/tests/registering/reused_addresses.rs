@@ -227,14 +227,20 @@ fn a_replica_that_reaches_a_stranger_by_the_masters_name_is_relinked_and_never_p
     }
 }
 
-#[test]
-fn a_copy_of_a_stranger_is_not_promoted_after_its_link_was_cut() {
+/// The only replica has just copied a server that is as large as its master. The node has not read that yet.
+fn copied_from_unmonitored() -> Desk {
     let mut desk = Desk::new(&[]);
     desk.keys.extend([(ip(1), 1000), (ip(2), 1000)]);
     desk.add_group("a", 1, &[("b", 2)]);
     desk.commanded = Some(Vec::new());
-    desk.servers.insert(ip(1), listing(&[]));
     desk.histories.insert(ip(2), "not monitored");
+    desk
+}
+
+#[test]
+fn a_copy_of_a_stranger_is_not_promoted_after_its_link_was_cut() {
+    let mut desk = copied_from_unmonitored();
+    desk.servers.insert(ip(1), listing(&[]));
     desk.pass(8000);
     let link = Link::Down { since_secs: Some(0) };
     desk.servers.insert(ip(2), Role::Replica { master: on_host("a"), link });
@@ -262,11 +268,7 @@ fn a_restarted_master_is_not_compared_with_a_copy_of_a_larger_group() {
 
 #[test]
 fn a_copy_with_a_live_link_does_not_come_from_a_master_that_refuses_connections() {
-    let mut desk = Desk::new(&[]);
-    desk.keys.extend([(ip(1), 1000), (ip(2), 1000)]);
-    desk.add_group("a", 1, &[("b", 2)]);
-    desk.commanded = Some(Vec::new());
-    desk.histories.insert(ip(2), "not monitored");
+    let mut desk = copied_from_unmonitored();
     desk.stop(&[1]);
     desk.pass(60_000);
     assert_eq!((desk.entry().epoch, desk.entry().lineage.len()), (0, 1));
@@ -281,11 +283,8 @@ fn a_copy_with_a_live_link_does_not_come_from_a_master_that_refuses_connections(
 #[test]
 fn a_master_that_returns_with_its_dump_is_not_replaced_by_what_was_copied_in_its_absence() {
     for absence in [Probed::Refused, Probed::Unreachable("no route to host".into())] {
-        let mut desk = Desk::new(&[]);
-        desk.keys.extend([(ip(1), 1000), (ip(2), 1000)]);
-        desk.add_group("a", 1, &[("b", 2)]);
-        (desk.commanded, desk.without_server) = (Some(Vec::new()), absence);
-        desk.histories.insert(ip(2), "not monitored");
+        let mut desk = copied_from_unmonitored();
+        desk.without_server = absence;
         desk.stop(&[1]);
         desk.pass(20_000);
         desk.start("a", 5, listing(&[]));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use failover_core::addr::Addr;
 use failover_core::time::Time;
 use futures_util::future::join_all;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::answers::{Allowed, Answers, Growth, Right, Topic, has_users, is_at_least};
 use super::parameter::Parameter;
@@ -144,28 +144,21 @@ impl Asker<'_> {
         if answers.server.as_ref().is_some_and(has_users) && !self.skips_privileged_questions() {
             let questions: Vec<Vec<String>> =
                 users.iter().map(|user| question(&["ACL", "GETUSER", user])).collect();
-            let asked = timeout_at(until, interview.ask(&questions)).await;
-            match asked.unwrap_or_else(|_| Err(timeout_error(SECOND_TIMEOUT))) {
-                Ok(frames) => {
-                    for (user, frame) in users.iter().zip(&frames) {
-                        answers.read_account(user, frame);
-                    }
-                }
-                Err(why) => {
-                    answers.unanswered.insert(Topic::Accounts, describe_error(&why));
-                    return Examined { addr, result: Ok(answers) };
-                }
-            }
+            let Some(frames) =
+                ask_about(Topic::Accounts, &questions, &mut interview, &mut answers, until).await
+            else {
+                return Examined { addr, result: Ok(answers) };
+            };
+            users.iter().zip(&frames).for_each(|(user, frame)| answers.read_account(user, frame));
         }
         if self.on_request && answers.server.as_ref().is_some_and(has_users) {
-            let asked = timeout_at(until, interview.ask(&[question(&["ACL", "LIST"])])).await;
-            match asked.unwrap_or_else(|_| Err(timeout_error(SECOND_TIMEOUT))) {
-                Ok(frames) => frames.iter().for_each(|frame| answers.read_users(frame)),
-                Err(why) => {
-                    answers.unanswered.insert(Topic::Users, describe_error(&why));
-                    return Examined { addr, result: Ok(answers) };
-                }
-            }
+            let questions = [question(&["ACL", "LIST"])];
+            let Some(frames) =
+                ask_about(Topic::Users, &questions, &mut interview, &mut answers, until).await
+            else {
+                return Examined { addr, result: Ok(answers) };
+            };
+            frames.iter().for_each(|frame| answers.read_users(frame));
         }
         if addr == *growing && self.on_request {
             let looked = self.growth(&mut interview, &answers, info_received_at);
@@ -280,6 +273,22 @@ impl Question {
             Self::Command(_) | Self::MayFollow(_) => None,
         }
     }
+}
+
+/// Asks questions of the second round. `None`: the topic is noted as unanswered, and the connection must not be used again.
+async fn ask_about(
+    topic: Topic,
+    questions: &[Vec<String>],
+    interview: &mut Interview,
+    answers: &mut Answers,
+    until: Instant,
+) -> Option<Vec<Frame>> {
+    let asked = timeout_at(until, interview.ask(questions)).await;
+    let frames = asked.unwrap_or_else(|_| Err(timeout_error(SECOND_TIMEOUT)));
+    if let Err(why) = &frames {
+        answers.unanswered.insert(topic, describe_error(why));
+    }
+    frames.ok()
 }
 
 fn question(words: &[&str]) -> Vec<String> {
