@@ -1,5 +1,6 @@
 //! How connections to servers are opened.
 
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,14 +8,14 @@ use std::{fmt, io};
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
+use crate::names::resolve;
+
 /// How long a server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// While the first name server is down, the system asks the second one after 5 s.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// A host that acknowledges nothing for this long is gone. The route does not show that if the server comes back in time.
 #[cfg(target_os = "linux")]
 const HOST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -74,14 +75,19 @@ impl Dial {
 /// # Errors
 /// If the name in `host:port` is not resolved within 8 s, or none of its addresses accepts the connection within 1 s.
 pub async fn connect_tcp(addr: &str) -> io::Result<TcpStream> {
-    let timed_out = |why| Err(io::Error::new(io::ErrorKind::TimedOut, why));
-    let Ok(sockets) = timeout(RESOLVE_TIMEOUT, lookup_host(addr)).await else {
-        return timed_out("the name server does not answer");
-    };
+    connect_first(&resolve(addr).await?).await
+}
+
+/// Like [`connect_tcp`], with the first of these addresses that accepts the connection.
+///
+/// # Errors
+/// If none accepts it within 1 s.
+pub async fn connect_first(sockets: &[SocketAddr]) -> io::Result<TcpStream> {
+    let timed_out = |_| Err(io::Error::new(io::ErrorKind::TimedOut, "its host does not answer"));
     let mut connected = Err(io::Error::other("its name has no address"));
-    for socket in sockets? {
+    for socket in sockets {
         let attempt = timeout(CONNECT_TIMEOUT, TcpStream::connect(socket)).await;
-        connected = attempt.unwrap_or_else(|_| timed_out("its host does not answer"));
+        connected = attempt.unwrap_or_else(timed_out);
         if connected.is_ok() {
             break;
         }

@@ -29,7 +29,7 @@
 //! | `session` | the connection state to restore on a new server |
 //! | `relay` | moves bytes between a client and its server |
 //! | `client_task` | moves one client to the next server |
-//! | `dial`, `server` | opens a connection to a server; restores the session on it |
+//! | `names`, `dial`, `server` | finds a server's addresses; opens a connection; restores the session on it |
 //! | `route`, `budget`, `balancer` | server addresses; memory for waiting requests; clients per server |
 
 mod balancer;
@@ -37,6 +37,7 @@ mod budget;
 mod client_task;
 mod command;
 mod dial;
+mod names;
 mod relay;
 mod replies;
 mod requests;
@@ -52,7 +53,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
-pub use dial::{Connection, NotOpened, Stream, connect_tcp};
+pub use dial::{Connection, NotOpened, Stream, connect_first, connect_tcp};
+pub use names::resolve;
 pub use route::{Role, Route};
 
 use balancer::Balancer;

@@ -4,7 +4,7 @@
 //! threads, one per core, so that the fronts and the loop do not delay each other.
 
 mod dial;
-mod name_check;
+mod named_servers;
 
 use std::num::NonZero;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::routed_group::{ChangeStatus, RoutedGroup};
 use crate::thread_priority;
 use crate::tls::Certificates;
 use dial::ServerDialer;
-use name_check::NamedServers;
+use named_servers::NamedServers;
 
 pub use failover_front::{Front, Role, Route, Settings};
 
@@ -200,8 +200,8 @@ json!({ "addr": addr, "role": "replica", "state": "up", "link": "up", "lag_bytes
         serde_json::from_value(group).expect("it is a group")
     }
 
-    #[test]
-    fn writes_wait_until_a_master_that_is_replaced_has_a_successor() {
+    #[tokio::test]
+    async fn writes_wait_until_a_master_that_is_replaced_has_a_successor() {
         let (mut updater, route) = RouteUpdater::new(0);
         let steps = [
             ("a:1", false),
@@ -218,8 +218,8 @@ json!({ "addr": addr, "role": "replica", "state": "up", "link": "up", "lag_bytes
         assert_eq!(waits, [false, true, false, false, false, true]);
     }
 
-    #[test]
-    fn reads_are_routed_to_replicas_within_max_lag_bytes() {
+    #[tokio::test]
+    async fn reads_are_routed_to_replicas_within_max_lag_bytes() {
         for (max_lag_bytes, count) in [(0, 3), (10, 1), (50, 2), (1, 0)] {
             let (mut updater, route) = RouteUpdater::new(max_lag_bytes);
             updater.update(seen("a:1", false));

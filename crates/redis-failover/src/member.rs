@@ -81,7 +81,8 @@ impl MemberParts {
         let http = http_addr(config, http, Some(&place.addr).filter(|_| !is_last_resort));
         let sentinel =
             context.sentinel_port.and_then(|port| sentinel_addr(config, &place.addr, port));
-        let (clock, resolver) = (context.clock, context.resolver.clone());
+        // The names of nodes must not wait behind those of many dead servers.
+        let (clock, resolver) = (context.clock, Resolver::new());
         let secret = Secret::default();
         let peers =
             Peers::with_shared_secret(place.addr.clone(), Arc::clone(&secret), resolver, clock);

@@ -3,6 +3,9 @@
 //! Lookups run outside the loop, and the last answer for each name is kept. So a slow or missing name server does not
 //! delay servers that were reached before.
 
+mod last_answer;
+mod retries;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,9 +13,15 @@ use std::time::Duration;
 
 use failover_core::addr::Addr;
 use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
 
-/// Maximum time for the name server. After that the last answer is used, and a late one is kept for the next time.
+pub(crate) use self::last_answer::{LastAnswer, LastAnswers};
+use self::retries::{Retries, RetryBudget};
+
+/// Maximum time for the name server. A late answer is kept for the next time.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a connection waits for the name server if there is an earlier answer.
+const LOOKUP_PATIENCE: Duration = Duration::from_millis(100);
 /// Maximum number of concurrent lookups.
 const RESOLVING_MAX: usize = 64;
 /// Maximum number of concurrent lookups that no connection waits for, and the pause before each: 50 in a second.
@@ -23,13 +32,14 @@ pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of addresses of a name that are tried. `localhost` has two; a name with many belongs to a load
 /// balancer.
 pub(crate) const SOCKETS_MAX: usize = 4;
-/// Maximum number that are kept. One name may stand for all servers of a store, with IPv4 and IPv6.
+/// Maximum number that are kept. The checks of outdated names compare all of them.
 const SOCKETS_KEPT_MAX: usize = 32;
 
 /// Resolves names and keeps the answers.
 #[derive(Clone, Debug)]
 pub(crate) struct Resolver {
     known: Arc<Mutex<BTreeMap<Addr, CachedName>>>,
+    budget: Arc<RetryBudget>,
     permits: Arc<Semaphore>,
     background_permits: Arc<Semaphore>,
 }
@@ -41,12 +51,27 @@ struct CachedName {
     /// A connection to them failed. The name is resolved again; without an answer they are still used.
     is_stale: bool,
     last_accepted: Option<SocketAddr>,
+    /// Why the last lookup failed.
+    error: Option<String>,
+    retries: Retries,
+}
+
+impl CachedName {
+    /// `None` until the first lookup has ended.
+    fn last_result(&self) -> Option<Result<Vec<SocketAddr>, String>> {
+        if self.sockets.is_empty() {
+            self.error.clone().map(Err)
+        } else {
+            Some(Ok(self.sockets.clone()))
+        }
+    }
 }
 
 impl Resolver {
     pub(crate) fn new() -> Self {
         Self {
             known: Arc::default(),
+            budget: Arc::default(),
             permits: Arc::new(Semaphore::new(RESOLVING_MAX)),
             background_permits: Arc::new(Semaphore::new(BACKGROUND_MAX)),
         }
@@ -54,25 +79,34 @@ impl Resolver {
 
     /// The addresses of a server, at least one, in the order in which they should be tried.
     pub(crate) async fn resolve(&self, addr: &Addr) -> Result<Vec<SocketAddr>, String> {
-        let known = self.lock().get(addr).cloned();
-        let mut sockets = match known {
-            Some(known) if known.is_stale => self.look_up(addr).await.unwrap_or(known.sockets),
-            Some(known) => known.sockets,
-            None => self.look_up(addr).await?,
+        let last = {
+            let mut all = self.lock();
+            let known = all.entry(addr.clone()).or_default();
+            let is_needed = known.is_stale || known.sockets.is_empty();
+            let is_due = is_needed && known.retries.try_begin(Instant::now(), &self.budget);
+            match known.last_result() {
+                Some(last) if !is_due => return last,
+                last => last,
+            }
         };
-        sockets.truncate(SOCKETS_MAX);
-        Ok(sockets)
+        // A task of its own records the end if the caller does not wait for it.
+        let lookup = tokio::spawn(self.clone().retry(addr.clone()));
+        let lookup = async { lookup.await.unwrap_or_else(|_| Err(stopping(addr))) };
+        match last {
+            Some(Ok(last)) => {
+                Ok(timeout(LOOKUP_PATIENCE, lookup).await.ok().and_then(Result::ok).unwrap_or(last))
+            }
+            Some(Err(_)) | None => lookup.await,
+        }
     }
 
-    /// All addresses of a name, as the name server gives them now. An earlier answer is used only if that takes longer than
-    /// `patience`: the address of a name that is gone may belong to another server.
-    pub(crate) async fn resolve_anew(
-        &self,
-        addr: &Addr,
-        patience: Duration,
-    ) -> Result<Vec<SocketAddr>, String> {
-        let Some(known) = self.lock().get(addr).cloned() else { return self.look_up(addr).await };
-        tokio::time::timeout(patience, self.look_up(addr)).await.unwrap_or(Ok(known.sockets))
+    async fn retry(self, addr: Addr) -> Result<Vec<SocketAddr>, String> {
+        let found = self.look_up(&addr).await;
+        if let Some(known) = self.lock().get_mut(&addr) {
+            known.error = found.clone().err();
+            known.retries.end();
+        }
+        found
     }
 
     /// All addresses of a name, however long that takes; `None` if it is not resolved. The answer is not kept.
@@ -95,6 +129,7 @@ impl Resolver {
         {
             known.sockets[..=at].rotate_right(1);
             known.last_accepted = Some(socket);
+            known.retries = Retries::default();
         }
     }
 
@@ -103,7 +138,7 @@ impl Resolver {
         self.lock().get(addr)?.last_accepted
     }
 
-    /// Resolves the name again next time, because no address accepted a connection.
+    /// Resolves the name again soon, because no address accepted a connection.
     pub(crate) fn mark_stale(&self, addr: &Addr) {
         if let Some(known) = self.lock().get_mut(addr) {
             known.is_stale = true;
@@ -112,8 +147,8 @@ impl Resolver {
 
     async fn look_up(&self, addr: &Addr) -> Result<Vec<SocketAddr>, String> {
         let name = addr.host();
-        let (this, addr) = (self.clone(), addr.clone());
         let asked = async {
+            let (this, addr) = (self.clone(), addr.clone());
             let permit = Arc::clone(&self.permits).acquire_owned().await;
             // A task of its own keeps the permit until the name server answers. After a time-out, no more lookups may
             // pile up behind those that hang.
@@ -127,13 +162,13 @@ impl Resolver {
             });
             lookup.await
         };
-        match tokio::time::timeout(RESOLVE_TIMEOUT, asked).await {
+        match timeout(RESOLVE_TIMEOUT, asked).await {
             Ok(Ok(Ok(sockets))) if sockets.is_empty() => {
                 Err(format!("the name {name} has no address"))
             }
             Ok(Ok(Ok(sockets))) => Ok(sockets),
             Ok(Ok(Err(error))) => Err(format!("the name {name} cannot be resolved: {error}")),
-            Ok(Err(_)) => Err(format!("the name {name} was not resolved: the program is stopping")),
+            Ok(Err(_)) => Err(stopping(addr)),
             Err(_) => Err(format!(
                 "the name {name} was not resolved within {} ms",
                 RESOLVE_TIMEOUT.as_millis()
@@ -165,6 +200,10 @@ impl Resolver {
     }
 }
 
+fn stopping(addr: &Addr) -> String {
+    format!("the name {} was not resolved: the program is stopping", addr.host())
+}
+
 async fn ask_system(addr: &Addr) -> std::io::Result<Vec<SocketAddr>> {
     Ok(tokio::net::lookup_host((addr.host(), addr.port())).await?.take(SOCKETS_KEPT_MAX).collect())
 }
@@ -182,6 +221,8 @@ pub(crate) fn own_ip_towards(other: SocketAddr) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     #[tokio::test]
@@ -192,5 +233,17 @@ mod tests {
         let error = resolver.resolve(&"localhost:1".parse().expect("an address")).await;
         assert!(error.expect_err("no turn").contains("was not resolved within"));
         assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
+    }
+
+    #[tokio::test]
+    async fn only_one_connection_waits_for_a_silent_name_server() {
+        let (resolver, addr) = (Resolver::new(), "localhost:1".parse().expect("an address"));
+        let known = resolver.resolve(&addr).await.expect("it is known");
+        let all = u32::try_from(RESOLVING_MAX).expect("it fits");
+        let _hanging = resolver.permits.acquire_many(all).await.expect("it is open");
+        resolver.prefer(&addr, known[0]);
+        resolver.mark_stale(&addr);
+        assert_eq!(resolver.resolve(&addr).now_or_never(), None);
+        assert_eq!(resolver.resolve(&addr).now_or_never(), Some(Ok(known)));
     }
 }

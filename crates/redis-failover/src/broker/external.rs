@@ -35,6 +35,7 @@ use failover_core::record::Change;
 use secrecy::SecretString;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::cluster_state::ClusterState;
 use self::session::StoreSession;
@@ -72,6 +73,13 @@ impl StorePlace {
             Self::Zk(_) => "zk",
             Self::Etcd(_) => "etcd",
         }
+    }
+
+    /// Looks up the names of all servers in advance, until the result is dropped.
+    fn keep_resolving(&self) -> AbortOnDropHandle<()> {
+        let (Self::Zk(ZkPlace { names, servers, .. })
+        | Self::Etcd(EtcdPlace { names, servers, .. })) = self;
+        AbortOnDropHandle::new(tokio::spawn(names.clone().keep_renewing(servers.clone())))
     }
 
     /// The path below which a cluster stores everything, and the setting for it.

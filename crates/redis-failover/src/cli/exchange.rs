@@ -10,22 +10,28 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::login::NodeLogin;
 use crate::http_addr::HttpAddr;
+use crate::resolve::LastAnswers;
 
 /// The reason if nothing listens at the address of a node.
 pub(super) const REFUSED: &str = "connection refused";
-/// While the first name server is down, the system asks the second one after 5 s.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time to read the body of an answer.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum length of an answer in bytes. A list of ten thousand groups with one replica each takes about a third of it.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// A node, and how it is reached.
+pub(super) struct Recipient<'a> {
+    pub(super) node: &'a HttpAddr,
+    pub(super) login: &'a NodeLogin,
+    pub(super) names: &'a LastAnswers,
+}
 
 /// Why there is no answer.
 pub(super) enum NoAnswer {
@@ -49,7 +55,7 @@ pub(super) async fn until_ctrl_c<T>(
 
 /// Sends a request to a node, and returns the whole answer.
 pub(super) async fn exchange(
-    node: (&HttpAddr, &NodeLogin),
+    node: Recipient<'_>,
     method: &Method,
     path: &str,
     body: Option<&Value>,
@@ -67,17 +73,14 @@ pub(super) async fn exchange(
 
 /// Sends a request on a connection of its own, and returns when the answer begins.
 pub(super) async fn send(
-    (node, login): (&HttpAddr, &NodeLogin),
+    Recipient { node, login, names }: Recipient<'_>,
     method: &Method,
     path: &str,
     body: Option<&Value>,
     limit: Duration,
 ) -> Result<Response<Incoming>, NoAnswer> {
-    let sockets: Vec<_> =
-        match timeout(RESOLVE_TIMEOUT, lookup_host((node.addr.host(), node.addr.port()))).await {
-            Ok(found) => found.map_err(|error| NoAnswer::NotSent(error.to_string()))?.collect(),
-            Err(_) => return Err(NoAnswer::NotSent("the name server does not answer".to_owned())),
-        };
+    let sockets = names.resolve(&node.addr.to_string()).await;
+    let sockets = sockets.map_err(|error| NoAnswer::NotSent(error.to_string()))?;
     let connect = async {
         let stream = TcpStream::connect(&*sockets).await.map_err(|error| {
             let refused = error.kind() == std::io::ErrorKind::ConnectionRefused;

@@ -123,6 +123,7 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
     });
     tokio::select! {
         () = follow(&mut updater, &group, nodes) => {}
+        () = nodes.keep_resolving() => {}
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }

@@ -17,13 +17,14 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::exchange::{NoAnswer, REFUSED, exchange, send, until_ctrl_c};
+use super::exchange::{NoAnswer, REFUSED, Recipient, exchange, send, until_ctrl_c};
 use super::login::{self, NodeLogin};
 use super::node_answer::NodeAnswer;
 use super::output::clean;
 use super::{Environment, Exit, Failure};
 use crate::config::{ConfigError, Origin};
 use crate::http_addr::HttpAddr;
+use crate::resolve::LastAnswers;
 
 /// The flag that names nodes, and its variable.
 pub(super) const NODES: &str = "nodes";
@@ -47,6 +48,7 @@ pub(super) struct Nodes {
     addrs: RefCell<Vec<HttpAddr>>,
     /// When each node last could not be reached.
     unreachable: RefCell<BTreeMap<String, Instant>>,
+    names: LastAnswers,
     login: NodeLogin,
 }
 
@@ -111,9 +113,12 @@ impl Nodes {
             Ok(addrs) if addrs.is_empty() => {
                 Err(origin.error("no node is named: write http://host:port"))
             }
-            Ok(addrs) => {
-                Ok(Self { addrs: RefCell::new(addrs), unreachable: RefCell::default(), login })
-            }
+            Ok(addrs) => Ok(Self {
+                addrs: RefCell::new(addrs),
+                unreachable: RefCell::default(),
+                names: LastAnswers::default(),
+                login,
+            }),
             Err(why) => Err(origin.error(why)),
         }
     }
@@ -149,7 +154,7 @@ impl Nodes {
                 continue;
             }
             asked.push(node.clone());
-            let exchange = exchange((&node, &self.login), method, path, body, limit);
+            let exchange = exchange(self.recipient(&node), method, path, body, limit);
             let heard = if may_change { until_ctrl_c(exchange).await } else { exchange.await };
             match classify_response(&node, heard) {
                 // A node without a leader may be cut off, and have old data.
@@ -195,7 +200,7 @@ impl Nodes {
         let addrs = self.addrs.borrow().clone();
         let mut silent = Vec::new();
         for node in addrs {
-            match send((&node, &self.login), &Method::GET, path, None, READ_TIMEOUT).await {
+            match send(self.recipient(&node), &Method::GET, path, None, READ_TIMEOUT).await {
                 Ok(response) if response.status().is_success() => {
                     self.put_first(&node);
                     return Ok((node, response.into_body()));
@@ -210,6 +215,16 @@ impl Nodes {
             }
         }
         Err(Failure::new(Exit::NotAsked, no_answer_message(&silent)))
+    }
+
+    /// Looks up the names of all nodes in advance. Never returns.
+    pub(super) async fn keep_resolving(&self) {
+        let addrs = self.addrs.borrow().iter().map(|node| node.addr.to_string()).collect();
+        self.names.clone().keep_renewing(addrs).await;
+    }
+
+    fn recipient<'a>(&'a self, node: &'a HttpAddr) -> Recipient<'a> {
+        Recipient { node, login: &self.login, names: &self.names }
     }
 
     /// Whether a node that another one names may be asked. The token crosses a network without TLS only if the user named

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::node::GroupName;
-use failover_front::{Connection, NotOpened, Stream, connect_tcp};
+use failover_front::{Connection, NotOpened, Stream};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::either::Either;
 
-use super::name_check::NamedServers;
+use super::named_servers::NamedServers;
 use crate::redis::Logins;
 use crate::tls::Tls;
 
@@ -27,6 +27,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a server must be unreachable before that is logged. A failover ends it sooner.
 const GONE_PATIENCE: Duration = Duration::from_secs(2);
+/// Maximum number of problems that are remembered. Those of servers that have left the group never end.
+const PROBLEMS_MAX: usize = 1000;
 /// Maximum length of a reply to `RESET`.
 const ANSWER_BYTES_MAX: usize = 1024;
 
@@ -84,23 +86,76 @@ impl ServerDialer {
         // The group may be registered later, and have certificates of its own then.
         let tls = GroupName::new(&self.group).ok().and_then(|group| self.logins.tls_of(&group));
         match tls {
-            Some(tls) if tls.is_optional() => match answers_without_tls(addr).await? {
-                true => connect_plain(addr).await,
-                false => connect_tls(&tls, addr).await,
+            Some(tls) if tls.is_optional() => match self.answers_without_tls(addr).await? {
+                true => self.connect_plain(addr).await,
+                false => self.connect_tls(&tls, addr).await,
             },
-            Some(tls) => connect_tls(&tls, addr).await,
+            Some(tls) => self.connect_tls(&tls, addr).await,
             None => {
                 if !self.is_plain.load(Ordering::Relaxed) {
                     // Try twice: a dying server also closes a connection, but only once.
-                    if !answers_without_tls(addr).await? && !answers_without_tls(addr).await? {
+                    if !self.answers_without_tls(addr).await?
+                        && !self.answers_without_tls(addr).await?
+                    {
                         let why = "the server requires TLS: set redis_tls to on, and redis_ca_file";
                         return Err(DialError::Refused(why.to_owned()));
                     }
                     self.is_plain.store(true, Ordering::Relaxed);
                 }
-                connect_plain(addr).await
+                self.connect_plain(addr).await
             }
         }
+    }
+
+    /// Whether a server answers without TLS. A server that requires TLS closes the connection at once.
+    async fn answers_without_tls(&self, addr: &str) -> io::Result<bool> {
+        let mut stream = self.named.connect(addr).await?;
+        Ok(timeout(ANSWER_TIMEOUT, send_reset(&mut stream)).await?.is_ok())
+    }
+
+    async fn connect_plain(&self, addr: &str) -> Result<(Stream, SocketAddr), DialError> {
+        let stream = self.named.connect(addr).await?;
+        let peer = stream.peer_addr()?;
+        Ok((Either::Left(stream), peer))
+    }
+
+    async fn connect_tls(&self, tls: &Tls, addr: &str) -> Result<(Stream, SocketAddr), DialError> {
+        let host = addr.parse::<Addr>().map_err(io::Error::other)?.host().to_owned();
+        let (name, tls) = (tls.name_of(&host), tls.outgoing());
+        let failed = |error: io::Error| match tls.explain(name, &error) {
+            Some(why) => DialError::Refused(why),
+            None if error.kind() == io::ErrorKind::InvalidInput => {
+                DialError::Refused(error.to_string())
+            }
+            None => error.into(),
+        };
+        let silent = |_| {
+            DialError::Silent(format!(
+                "it accepts connections, but does not finish the TLS handshake within {} s: it hangs, or it does not speak \
+                 TLS at this port",
+                TLS_TIMEOUT.as_secs()
+            ))
+        };
+        // Try twice: a server that requires a client certificate closes every connection after the handshake, but a dying
+        // server closes only one.
+        for _ in 0..2 {
+            let socket = self.named.connect(addr).await?;
+            let peer = socket.peer_addr()?;
+            let deadline = Instant::now() + TLS_TIMEOUT;
+            let agreed = timeout_at(deadline, tls.connect(name, socket)).await.map_err(silent)?;
+            let mut stream = agreed.map_err(failed)?;
+            match timeout_at(deadline, send_reset(&mut stream))
+                .await
+                .map_err(silent)?
+                .map_err(failed)
+            {
+                Ok(()) => return Ok((Either::Right(stream as Box<dyn Connection>), peer)),
+                Err(DialError::Gone(_)) => {}
+                Err(failed) => return Err(failed),
+            }
+        }
+        let closed = || DialError::Gone("it closes the connection".to_owned());
+        Err(tls.why_ended().map_or_else(closed, DialError::Refused))
     }
 
     /// Logs a server's problem when it changes.
@@ -113,6 +168,9 @@ impl ServerDialer {
             }
             return;
         };
+        if problems.len() >= PROBLEMS_MAX {
+            problems.clear();
+        }
         let new = ServerProblem { since: Instant::now(), logged: None };
         let ServerProblem { since, logged } = problems.entry(Arc::clone(addr)).or_insert(new);
         let (why, is_news) = match error {
@@ -125,53 +183,6 @@ impl ServerDialer {
             *logged = Some(why.clone());
         }
     }
-}
-
-/// Whether a server answers without TLS. A server that requires TLS closes the connection at once.
-async fn answers_without_tls(addr: &str) -> io::Result<bool> {
-    let mut stream = connect_tcp(addr).await?;
-    Ok(timeout(ANSWER_TIMEOUT, send_reset(&mut stream)).await?.is_ok())
-}
-
-async fn connect_plain(addr: &str) -> Result<(Stream, SocketAddr), DialError> {
-    let stream = connect_tcp(addr).await?;
-    let peer = stream.peer_addr()?;
-    Ok((Either::Left(stream), peer))
-}
-
-async fn connect_tls(tls: &Tls, addr: &str) -> Result<(Stream, SocketAddr), DialError> {
-    let host = addr.parse::<Addr>().map_err(io::Error::other)?.host().to_owned();
-    let (name, tls) = (tls.name_of(&host), tls.outgoing());
-    let failed = |error: io::Error| match tls.explain(name, &error) {
-        Some(why) => DialError::Refused(why),
-        None if error.kind() == io::ErrorKind::InvalidInput => {
-            DialError::Refused(error.to_string())
-        }
-        None => error.into(),
-    };
-    let silent = |_| {
-        DialError::Silent(format!(
-            "it accepts connections, but does not finish the TLS handshake within {} s: it hangs, or it does not speak \
-             TLS at this port",
-            TLS_TIMEOUT.as_secs()
-        ))
-    };
-    // Try twice: a server that requires a client certificate closes every connection after the handshake, but a dying
-    // server closes only one.
-    for _ in 0..2 {
-        let socket = connect_tcp(addr).await?;
-        let peer = socket.peer_addr()?;
-        let deadline = Instant::now() + TLS_TIMEOUT;
-        let agreed = timeout_at(deadline, tls.connect(name, socket)).await.map_err(silent)?;
-        let mut stream = agreed.map_err(failed)?;
-        match timeout_at(deadline, send_reset(&mut stream)).await.map_err(silent)?.map_err(failed) {
-            Ok(()) => return Ok((Either::Right(stream as Box<dyn Connection>), peer)),
-            Err(DialError::Gone(_)) => {}
-            Err(failed) => return Err(failed),
-        }
-    }
-    let closed = || DialError::Gone("it closes the connection".to_owned());
-    Err(tls.why_ended().map_or_else(closed, DialError::Refused))
 }
 
 /// Sends `RESET`. Any reply, even an error, shows that the server accepted the connection. `RESET` also ends a login by

@@ -17,7 +17,7 @@ use super::warnings::Warnings;
 use super::wire::{self, CallStatus};
 use super::{CALLS_IN_FLIGHT_MAX, CONNECT_TIMEOUT, CallError, IDLE_CLOSE, Lane, Secret};
 use crate::clock::Clock;
-use crate::resolve::Resolver;
+use crate::resolve::{Resolver, SOCKETS_MAX};
 
 /// A call that waits to be written.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl Dialer {
         let sockets = self.resolver.resolve(to).await?;
         let mut why = format!("the name {} has no address", to.host());
         let mut wire = None;
-        for socket in sockets {
+        for socket in sockets.into_iter().take(SOCKETS_MAX) {
             match timeout(CONNECT_TIMEOUT, stream::connect(socket)).await {
                 Ok(Ok(connected)) => {
                     self.resolver.prefer(to, socket);

@@ -109,6 +109,7 @@ pub(super) async fn monitor(context: &SentinelState, args: &[Bytes]) -> ClientRe
         None => context.removals.unhide(&name),
     }
     if master.socket().is_none() && context.resolver.resolve(&master).await.is_err() {
+        context.resolver.forget(&master);
         return invalid();
     }
     let spec = GroupSpec { name: Some(name.clone()), master: master.clone(), replicas: Vec::new() };

@@ -1,11 +1,11 @@
 //! Services that a monitor must not wait for: servers that accept connections and never answer, and
-//! a slow name server.
+//! a name server that is slow or fails.
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -89,11 +89,28 @@ async fn accept(listener: TcpListener) {
     }
 }
 
-/// A name server that answers every question, after 5 s, and a file for `/etc/resolv.conf` that names it.
+/// How the name server answers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Answers {
+    #[default]
+    AfterFiveSeconds,
+    AtOnce,
+    ServerFailure,
+    NoSuchName,
+}
+
+#[derive(Debug, Default)]
+struct NameService {
+    answers: Answers,
+    questions: u32,
+}
+
+/// A name server that answers every question, at first after 5 s, and a file for `/etc/resolv.conf` that names it.
 #[derive(Debug)]
 pub struct SlowNames {
     file: tempfile::NamedTempFile,
     _lock: std::fs::File,
+    service: Arc<Mutex<NameService>>,
     ended: Arc<AtomicBool>,
     server: Option<JoinHandle<()>>,
 }
@@ -117,8 +134,19 @@ impl SlowNames {
         file.write_all(text.as_bytes()).expect("the file is ours");
         let ended = Arc::new(AtomicBool::new(false));
         let end = Arc::clone(&ended);
-        let server = std::thread::spawn(move || answer_slowly(&socket, &end));
-        Some(Self { file, _lock: lock, ended, server: Some(server) })
+        let service = Arc::default();
+        let shared = Arc::clone(&service);
+        let server = std::thread::spawn(move || serve_names(&socket, &shared, &end));
+        Some(Self { file, _lock: lock, service, ended, server: Some(server) })
+    }
+
+    /// Changes the answers, and counts the questions from zero.
+    pub fn answer(&self, answers: Answers) {
+        *self.service.lock().expect("no panic") = NameService { answers, questions: 0 };
+    }
+
+    pub fn questions(&self) -> u32 {
+        self.service.lock().expect("no panic").questions
     }
 
     pub fn file(&self) -> &Path {
@@ -136,11 +164,16 @@ impl Drop for SlowNames {
 }
 
 /// The answer to a query. Only `here.example` exists, at 127.0.0.1.
-fn answer_to(question: &[u8]) -> Vec<u8> {
+fn answer_to(question: &[u8], answers: Answers) -> Vec<u8> {
     let mut answer = question.to_vec();
     let kind = question[DNS_HEADER_BYTES..].strip_prefix(b"\x04here\x07example\0");
-    answer[2..4].copy_from_slice(&[0x81, if kind.is_some() { 0x80 } else { 0x83 }]);
-    if kind == Some(&[0, 1, 0, 1]) {
+    let error = match answers {
+        Answers::ServerFailure => 2,
+        _ if answers == Answers::NoSuchName || kind.is_none() => 3,
+        _ => 0,
+    };
+    answer[2..4].copy_from_slice(&[0x81, 0x80 | error]);
+    if error == 0 && kind == Some(&[0, 1, 0, 1]) {
         // One record of the type A, which points at the name in the question.
         answer[7] = 1;
         answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, 1]);
@@ -148,7 +181,7 @@ fn answer_to(question: &[u8]) -> Vec<u8> {
     answer
 }
 
-fn answer_slowly(socket: &UdpSocket, ended: &AtomicBool) {
+fn serve_names(socket: &UdpSocket, service: &Mutex<NameService>, ended: &AtomicBool) {
     let mut open = std::collections::VecDeque::<(Instant, std::net::SocketAddr, Vec<u8>)>::new();
     let mut question = [0; 512];
     while !ended.load(Ordering::Relaxed) {
@@ -156,8 +189,14 @@ fn answer_slowly(socket: &UdpSocket, ended: &AtomicBool) {
             && bytes > DNS_HEADER_BYTES
             && open.len() < QUESTIONS_MAX
         {
-            let answer = answer_to(&question[..bytes]);
-            open.push_back((super::now() + NAME_DELAY, from, answer));
+            let mut service = service.lock().expect("no panic");
+            service.questions += 1;
+            let answer = answer_to(&question[..bytes], service.answers);
+            if service.answers == Answers::AfterFiveSeconds {
+                open.push_back((super::now() + NAME_DELAY, from, answer));
+            } else {
+                open.push_front((super::now(), from, answer));
+            }
         }
         while open.front().is_some_and(|(due, ..)| *due <= super::now()) {
             let Some((_, from, answer)) = open.pop_front() else { break };

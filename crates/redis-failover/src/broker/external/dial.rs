@@ -3,12 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use failover_core::addr::Addr;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::resolve::Resolver;
+use crate::resolve::LastAnswers;
 use crate::tls::{Outgoing, OutgoingStream};
 
 /// A host that no longer answers is noticed after about five seconds.
@@ -16,22 +15,16 @@ const KEEPALIVE_TIME: Duration = Duration::from_secs(2);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_RETRIES: u32 = 3;
 
-/// After this time without an answer, the last known addresses of a name are used, or its next address is tried as well.
+/// After this time without an answer, the next address of a name is tried as well.
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// Connects to `host:port`. The error is a sentence.
 pub(super) async fn connect(
     server: &str,
-    resolver: &Resolver,
+    names: &LastAnswers,
     limit: Duration,
 ) -> Result<TcpStream, String> {
-    let sockets = match server.parse() {
-        Ok(socket) => vec![socket],
-        Err(_) => {
-            let name = server.parse::<Addr>().map_err(|error| error.to_string())?;
-            resolver.resolve_anew(&name, HEAD_START).await?
-        }
-    };
+    let sockets = names.resolve(server).await.map_err(|error| error.to_string())?;
     timeout(limit, connect_any(sockets))
         .await
         .map_err(|_| format!("no connection within {} ms", limit.as_millis()))?

@@ -26,7 +26,7 @@ use super::OwnNode;
 use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Candidacy, Expect, Item, NotWritten, Op};
 use crate::config::EtcdConfig;
-use crate::resolve::Resolver;
+use crate::resolve::LastAnswers;
 use crate::tls::Outgoing;
 use crate::watched_files::FileFault;
 
@@ -51,7 +51,7 @@ pub(crate) struct EtcdPlace {
     pub(crate) lease_ttl: Duration,
     pub(crate) login: Option<(String, SecretString)>,
     /// Outlives the sessions, so that a new one can use the addresses that were found before.
-    resolver: Resolver,
+    pub(super) names: LastAnswers,
 }
 
 impl EtcdPlace {
@@ -63,7 +63,7 @@ impl EtcdPlace {
             prefix: config.prefix(),
             lease_ttl: config.lease_ttl,
             login: config.user.clone().zip(config.password.clone()),
-            resolver: Resolver::new(),
+            names: LastAnswers::default(),
         })
     }
 }
@@ -210,7 +210,7 @@ impl EtcdSession {
             let session = Self {
                 http: Arc::new(
                     EtcdClient::new(&place.servers, first, place.login.clone())
-                        .connecting_with(place.resolver.clone(), place.tls.clone()),
+                        .connecting_with(place.names.clone(), place.tls.clone()),
                 ),
                 keys: Keys { prefix: place.prefix.clone() },
                 ttl: place.lease_ttl,

@@ -83,6 +83,7 @@ impl ExternalBroker {
     /// Opens one session after the other until the broker is stopped.
     pub(super) async fn run(self, mut proposals: mpsc::Receiver<PendingProposal>) {
         let mut lasting = LastingState::new();
+        let _resolving = self.0.settings.place.keep_resolving();
         let mut pause = RETRY_MIN;
         let mut stopping = self.0.stopping.subscribe();
         loop {

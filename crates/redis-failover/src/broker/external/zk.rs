@@ -11,6 +11,7 @@ mod watch;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use secrecy::ExposeSecret as _;
 use zookeeper_client::{
     Acl, Acls, AuthId, Client, CreateMode, Error, MultiWriteError, MultiWriteResult, Permission,
@@ -60,9 +61,13 @@ impl ZkSession {
         let servers = place.servers.join(",");
         let no_session = |error| format!("ZooKeeper at {servers} did not open a session: {error}");
         let (client, relay) = match &place.tls {
-            None => (connector.connect(&servers).await.map_err(no_session)?, None),
+            None => {
+                let usable = place.servers.iter().map(|server| place.names.usable(server));
+                let usable = join_all(usable).await.concat().join(",");
+                (connector.connect(&usable).await.map_err(no_session)?, None)
+            }
             Some(tls) => {
-                let relay = TlsRelay::open(&place.servers, &place.resolver, tls).await?;
+                let relay = TlsRelay::open(&place.servers, &place.names, tls).await?;
                 // A certificate that was refused will be refused again. Further attempts would only hide the
                 // reason.
                 let connected = connector.with_fail_eagerly().connect(relay.addrs()).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use secrecy::SecretString;
 
 use crate::config::ZkConfig;
-use crate::resolve::Resolver;
+use crate::resolve::LastAnswers;
 use crate::tls::Outgoing;
 use crate::watched_files::FileFault;
 
@@ -22,8 +22,8 @@ pub(crate) struct ZkPlace {
     pub(crate) session_timeout: Duration,
     /// User and password (`digest`).
     pub(crate) login: Option<(String, SecretString)>,
-    /// For connections with TLS. Without it, the client library resolves the names.
-    pub(crate) resolver: Resolver,
+    /// Outlives the sessions, so that a new one can use the addresses that were found before.
+    pub(crate) names: LastAnswers,
 }
 
 impl ZkPlace {
@@ -35,7 +35,7 @@ impl ZkPlace {
             base: config.base(),
             session_timeout: config.session_timeout,
             login: config.user.clone().zip(config.password.clone()),
-            resolver: Resolver::new(),
+            names: LastAnswers::default(),
         })
     }
 }

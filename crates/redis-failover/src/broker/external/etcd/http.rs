@@ -23,7 +23,7 @@ use tokio_util::either::Either;
 
 use super::super::dial;
 use super::refusal::{EtcdRefusal, Remedy};
-use crate::resolve::Resolver;
+use crate::resolve::LastAnswers;
 use crate::tls::Outgoing;
 
 /// Maximum time for a server to accept a connection.
@@ -78,7 +78,7 @@ pub(super) struct EtcdClient {
     /// From the last login.
     token: Mutex<Option<LoginToken>>,
     idle: Mutex<Vec<(usize, EtcdConnection)>>,
-    resolver: Resolver,
+    names: LastAnswers,
     tls: Option<Outgoing>,
 }
 
@@ -106,14 +106,14 @@ impl EtcdClient {
             login,
             token: Mutex::default(),
             idle: Mutex::default(),
-            resolver: Resolver::new(),
+            names: LastAnswers::default(),
             tls: None,
         }
     }
 
-    /// Uses the names that this resolver knows, and encrypts the connections if `tls` is given.
-    pub(super) fn connecting_with(self, resolver: Resolver, tls: Option<Outgoing>) -> Self {
-        Self { resolver, tls, ..self }
+    /// Shares these answers of the name server, and encrypts the connections if `tls` is given.
+    pub(super) fn connecting_with(self, names: LastAnswers, tls: Option<Outgoing>) -> Self {
+        Self { names, tls, ..self }
     }
 
     /// Sends a request, and waits for the whole answer.
@@ -394,7 +394,7 @@ impl EtcdClient {
 
     async fn connect(&self, server: usize) -> Result<EtcdConnection, String> {
         let addr = &self.servers[server];
-        let stream = dial::connect(addr, &self.resolver, CONNECT_TIMEOUT).await?;
+        let stream = dial::connect(addr, &self.names, CONNECT_TIMEOUT).await?;
         let stream = match &self.tls {
             None => Either::Left(stream),
             Some(tls) => Either::Right(dial::encrypt(addr, stream, tls, CONNECT_TIMEOUT).await?),

@@ -20,7 +20,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
 use super::super::dial;
-use crate::resolve::Resolver;
+use crate::resolve::LastAnswers;
 use crate::tls::{Outgoing, OutgoingStream};
 
 /// Maximum time to connect, and then for the TLS handshake.
@@ -51,14 +51,14 @@ impl TlsRelay {
     /// Connects to the first server that answers, and opens a port on loopback for each of them.
     pub(super) async fn open(
         servers: &[String],
-        resolver: &Resolver,
+        names: &LastAnswers,
         tls: &Outgoing,
     ) -> Result<Self, String> {
         let (mut addrs, mut accept) = (Vec::new(), JoinSet::new());
         let state = Arc::<Mutex<RelayState>>::default();
         let way = |server: &String| RelayRoute {
             server: server.clone(),
-            resolver: resolver.clone(),
+            names: names.clone(),
             tls: tls.clone(),
             state: Arc::clone(&state),
         };
@@ -96,7 +96,7 @@ fn lock(state: &Mutex<RelayState>) -> MutexGuard<'_, RelayState> {
 #[derive(Clone)]
 struct RelayRoute {
     server: String,
-    resolver: Resolver,
+    names: LastAnswers,
     tls: Outgoing,
     state: Arc<Mutex<RelayState>>,
 }
@@ -144,7 +144,7 @@ impl RelayRoute {
 
     /// Opens an encrypted connection to the server. The error is a sentence.
     async fn connect(&self) -> Result<OutgoingStream, String> {
-        let server = dial::connect(&self.server, &self.resolver, CONNECT_TIMEOUT).await;
+        let server = dial::connect(&self.server, &self.names, CONNECT_TIMEOUT).await;
         let server = server.map_err(|why| self.describe(&why))?;
         let opened = dial::encrypt(&self.server, server, &self.tls, CONNECT_TIMEOUT).await;
         opened.map_err(|why| self.describe(&why))

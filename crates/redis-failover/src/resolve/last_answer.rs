@@ -1,0 +1,90 @@
+//! Lets fronts, commands and the clients of stores work while the name server fails.
+//!
+//! They do not check which process answers at an address. So they prefer a new answer for each connection, and give up the
+//! address of a name that is gone: another server may have got it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::LOOKUP_PATIENCE;
+
+/// How often names are looked up in advance.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The last answers for a few servers that can stand in for each other. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LastAnswers(Arc<Mutex<BTreeMap<String, LastAnswer>>>);
+
+/// The addresses that the name server last gave for one name. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LastAnswer(Arc<Mutex<Vec<SocketAddr>>>);
+
+impl LastAnswers {
+    /// See [`LastAnswer::resolve`].
+    pub(crate) async fn resolve(&self, addr: &str) -> io::Result<Vec<SocketAddr>> {
+        self.of(addr).resolve(addr).await
+    }
+
+    /// What to give a library that resolves names itself: `addr`, or its last addresses if the name server is slow or fails.
+    #[cfg(not(redis_failover_no_zookeeper))]
+    pub(crate) async fn usable(&self, addr: &str) -> Vec<String> {
+        let last = self.of(addr);
+        let found = timeout(LOOKUP_PATIENCE, last.clone().renew(addr.to_owned())).await;
+        match last.get() {
+            sockets if sockets.is_empty() || matches!(found, Ok(Ok(_))) => vec![addr.to_owned()],
+            sockets => sockets.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Looks these servers up in advance, because the name server may fail together with the one in use. Never returns.
+    pub(crate) async fn keep_renewing(self, addrs: Vec<String>) {
+        loop {
+            // A failure is reported when that server is needed.
+            join_all(addrs.iter().map(|addr| self.of(addr).renew(addr.clone()))).await;
+            sleep(RENEWAL_INTERVAL).await;
+        }
+    }
+
+    fn of(&self, addr: &str) -> LastAnswer {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.entry(addr.to_owned()).or_default().clone()
+    }
+}
+
+impl LastAnswer {
+    /// The addresses of `host:port`; the last ones if the name server is slow or fails.
+    pub(crate) async fn resolve(&self, addr: &str) -> io::Result<Vec<SocketAddr>> {
+        // A task of its own keeps a late answer.
+        let mut lookup = tokio::spawn(self.clone().renew(addr.to_owned()));
+        match (timeout(LOOKUP_PATIENCE, &mut lookup).await, self.get()) {
+            (_, sockets) if !sockets.is_empty() => Ok(sockets),
+            (Ok(found), _) => found?,
+            (Err(_), _) => lookup.await?,
+        }
+    }
+
+    async fn renew(self, addr: String) -> io::Result<Vec<SocketAddr>> {
+        let found = failover_front::resolve(&addr).await;
+        match &found {
+            Ok(sockets) => self.set(sockets.clone()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.set(Vec::new()),
+            Err(_) => {}
+        }
+        found
+    }
+
+    /// Empty if there is no answer.
+    pub(crate) fn get(&self) -> Vec<SocketAddr> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set(&self, sockets: Vec<SocketAddr>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = sockets;
+    }
+}
