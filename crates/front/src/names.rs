@@ -109,12 +109,10 @@ fn ask_system(host: &str) -> Answer {
     let hints = AddrInfoHints { socktype: SockType::Stream.into(), ..AddrInfoHints::default() };
     match dns_lookup::getaddrinfo(Some(host), None, Some(hints)) {
         Ok(found) => Ok(found.flatten().map(|info| info.sockaddr).collect()),
-        Err(error) => Err(match error.kind() {
-            LookupErrorKind::NoName | LookupErrorKind::NoData => {
-                (io::ErrorKind::NotFound, "its name has no address".to_owned())
-            }
-            _ => (io::ErrorKind::Other, io::Error::from(error).to_string()),
-        }),
+        Err(error) if matches!(error.kind(), LookupErrorKind::NoName | LookupErrorKind::NoData) => {
+            Err((io::ErrorKind::NotFound, "its name has no address".to_owned()))
+        }
+        Err(error) => Err((io::ErrorKind::Other, io::Error::from(error).to_string())),
     }
 }
 

@@ -169,8 +169,8 @@ fn answer_to(question: &[u8], answers: Answers) -> Vec<u8> {
     let kind = question[DNS_HEADER_BYTES..].strip_prefix(b"\x04here\x07example\0");
     let error = match answers {
         Answers::ServerFailure => 2,
-        _ if answers == Answers::NoSuchName || kind.is_none() => 3,
-        _ => 0,
+        Answers::AtOnce | Answers::AfterFiveSeconds if kind.is_some() => 0,
+        Answers::AtOnce | Answers::AfterFiveSeconds | Answers::NoSuchName => 3,
     };
     answer[2..4].copy_from_slice(&[0x81, 0x80 | error]);
     if error == 0 && kind == Some(&[0, 1, 0, 1]) {
