@@ -31,6 +31,7 @@ mod replace;
 mod reply;
 mod server;
 mod settings;
+mod streams;
 #[cfg(test)]
 mod tests;
 
@@ -79,13 +80,11 @@ const HEALTH_PROBLEMS_MAX: usize = 100;
 /// Maximum number of responses covering all groups that are built at the same time. They are the only expensive work here,
 /// and must not take processor time from the loop.
 const LISTS_AT_ONCE_MAX: usize = 1;
-/// How many clients may listen to events at the same time. Each keeps its connection.
-const LISTENERS_MAX: usize = 64;
 /// A node's data is stale if the node has not heard from the others for this long.
 const STALE_MAX: Duration = Duration::from_secs(3);
 
 /// Maximum number of concurrent connections, if the limit of open files allows it.
-const CONNECTIONS_MAX: usize = 512;
+const CONNECTIONS_MAX: usize = 1024;
 
 /// Timeouts and the connection limit.
 #[derive(Clone, Copy, Debug)]
@@ -133,7 +132,7 @@ pub(crate) struct ApiState {
     rounds: Rounds,
     limits: Limits,
     lists: Arc<Semaphore>,
-    listeners: Arc<Semaphore>,
+    streams: Arc<streams::OpenStreams>,
     metrics: Arc<Metrics>,
     /// The channel for notices about groups, if there is one.
     notices: Option<broadcast::Sender<Notice>>,
@@ -163,7 +162,7 @@ impl ApiState {
             rounds,
             limits: Limits::default(),
             lists: Arc::new(Semaphore::new(LISTS_AT_ONCE_MAX)),
-            listeners: Arc::new(Semaphore::new(LISTENERS_MAX)),
+            streams: Arc::default(),
             metrics,
             notices: None,
             hooks,

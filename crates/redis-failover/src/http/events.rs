@@ -16,7 +16,6 @@ use failover_core::time::{Time, rfc3339};
 use failover_core::view::{GroupView, InstanceView};
 use futures_util::stream;
 use serde::{Deserialize, Serialize};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use super::ApiState;
@@ -68,7 +67,7 @@ struct Subscriber {
     compare_at: Instant,
     compare_every: Duration,
     keepalive_after: Duration,
-    _permit: OwnedSemaphorePermit,
+    _counted: Arc<()>,
 }
 
 pub(super) async fn listen(
@@ -79,7 +78,8 @@ pub(super) async fn listen(
         wanted.map_err(|error| Problem::bad_request(error.body_text()))?;
     let full =
         || Problem::new(ErrorCode::Busy, "too many clients listen to this node; ask another one");
-    let permit = Arc::clone(&context.listeners).try_acquire_owned().map_err(|_| full())?;
+    let counted =
+        context.streams.admit(group.is_some(), context.limits.connections_max).ok_or_else(full)?;
     let feed = context.feed().ok_or_else(full)?;
     let listener = Subscriber {
         feed,
@@ -90,7 +90,7 @@ pub(super) async fn listen(
         compare_at: Instant::now(),
         compare_every: context.limits.updates_every,
         keepalive_after: context.limits.keepalive_after,
-        _permit: permit,
+        _counted: counted,
     };
     let events = stream::unfold(listener, |mut listener| async {
         let event = listener.next().await?;
@@ -133,8 +133,10 @@ impl Subscriber {
     }
 
     fn groups(&self) -> Vec<Arc<GroupView>> {
-        let groups = self.feed.groups().into_iter();
-        groups.filter(|group| self.wants(group.name.as_str())).collect()
+        match &self.group {
+            Some(name) => Vec::from_iter(self.feed.group(name)),
+            None => self.feed.groups(),
+        }
     }
 
     fn wants(&self, group: &str) -> bool {

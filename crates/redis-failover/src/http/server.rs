@@ -101,6 +101,11 @@ impl HttpClient {
         self.is_busy.store(true, Ordering::Relaxed);
     }
 
+    /// A stream is in use all the time. Choosing it for closing would make no room, because its answer never ends.
+    fn begin_stream(&self) {
+        self.last_use.store(u64::MAX, Ordering::Relaxed);
+    }
+
     fn end_request(&self) {
         self.is_busy.store(false, Ordering::Relaxed);
     }
@@ -148,7 +153,9 @@ async fn serve_connection(
             let goes_on = |answer: &Response<Body>| {
                 answer.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream")
             };
-            if !answer.as_ref().is_ok_and(goes_on) {
+            if answer.as_ref().is_ok_and(goes_on) {
+                client.begin_stream();
+            } else {
                 client.end_request();
             }
             answer

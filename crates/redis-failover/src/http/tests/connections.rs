@@ -274,3 +274,27 @@ async fn stopping_lets_requests_end_and_cuts_what_hangs() {
     timeout(LONG, server.stop()).await.expect("what hangs is cut");
     assert_eq!(rest(&mut busy).await, "");
 }
+
+#[tokio::test]
+async fn streams_of_events_leave_room_for_requests() {
+    let mut rig = Rig::new(FakeLoop::Commits, &[("a", "127.0.0.1:1")]);
+    rig.context = rig.context.with_notices(tokio::sync::broadcast::channel(1).0);
+    let server = start(&rig, |limits| limits.connections_max = 16).await;
+    let mut open = Vec::new();
+    for (path, expected) in [("/v1/events?group=a", 12), ("/v1/events", 2), ("/master", 20)] {
+        let mut served = 0;
+        for _ in 0..20 {
+            let mut client = TcpStream::connect(server.addr).await.expect("it listens");
+            let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+            client.write_all(request.as_bytes()).await.expect("it is open");
+            let mut status = [0; 12];
+            timeout(LONG / 2, client.read_exact(&mut status))
+                .await
+                .expect("in time")
+                .expect("an answer");
+            served += usize::from(&status == b"HTTP/1.1 200");
+            open.push(client);
+        }
+        assert_eq!(served, expected, "{path}");
+    }
+}
