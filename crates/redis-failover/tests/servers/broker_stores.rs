@@ -260,6 +260,26 @@ fn a_store_that_refuses_decisions_is_named_in_the_log() {
 }
 
 #[test]
+fn each_outage_of_etcd_is_named_in_the_log() {
+    if !Agree::Etcd.is_there() {
+        return;
+    }
+    let mut store = Store::start(Agree::Etcd, 1);
+    let mut cluster = Cluster::plan(1).through(Agree::Etcd, &store.addrs());
+    cluster.start_all();
+    let count = || cluster.log(0).matches("no node can act without etcd").count();
+    for _ in 0..3 {
+        wait_until("the node is healthy", PATIENCE, || {
+            (cluster.node(0).get("/v1/health").status == 200).then_some(())
+        });
+        let before = count();
+        store.kill9(0);
+        wait_until("the log names etcd", PATIENCE, || (count() > before).then_some(()));
+        store.restart(0);
+    }
+}
+
+#[test]
 fn a_login_that_protects_nothing_and_a_replaced_secret_are_reported() {
     if !Agree::Zk.is_there() {
         return;

@@ -19,7 +19,7 @@ use super::layout::{self, LeaderInfo};
 use super::session::{StoreSession, StoreWatch};
 use super::store::{Candidacy, Expect, NotWritten, StoreNews};
 use super::write::{PendingProposal, ProposalWriter};
-use super::{ExternalBroker, lock};
+use super::{CONTACT_AGE_MAX, ExternalBroker, lock};
 use crate::broker::Ended;
 use crate::tasks::stopped;
 
@@ -269,6 +269,7 @@ impl ExternalBroker {
     /// Renews the session until it ends.
     async fn renew(self, session: Arc<StoreSession>, lost: mpsc::Sender<String>) {
         let pause = session.renewal_interval().min(RENEWAL_INTERVAL_MAX);
+        let mut is_logged = false;
         loop {
             let leading = self.cluster_state().leading_candidacy().cloned();
             let sent = self.0.clock.now();
@@ -287,11 +288,24 @@ impl ExternalBroker {
                 Ok(Err(NotWritten::Conflict)) => self.set_problem("its answers are inconsistent"),
                 Err(_) => self.set_problem("it does not answer"),
             }
+            self.log_outage(&mut is_logged);
             tokio::select! {
                 () = sleep(pause) => {}
                 () = self.0.renew_now.notified() => {}
             }
         }
+    }
+
+    /// Logs the beginning and the end of a time in which the session is not renewed. Only etcd can say that a session has ended,
+    /// so nothing else reports its outage.
+    fn log_outage(&self, is_logged: &mut bool) {
+        let is_long = self.age().is_some_and(|age| age >= CONTACT_AGE_MAX);
+        match (lock(&self.0.problem).clone(), *is_logged) {
+            (Some(problem), false) if is_long => tracing::warn!("{problem}"),
+            (None, true) => tracing::info!("{} answers again", self.name()),
+            _ => return,
+        }
+        *is_logged = !*is_logged;
     }
 
     /// Reports a store that renews sessions but refuses writes. Otherwise only the next failover would show that.
