@@ -47,7 +47,7 @@ pub(crate) struct RouteUpdater {
 }
 
 impl RouteUpdater {
-    fn new(max_lag_bytes: u64) -> (Self, watch::Receiver<Route>) {
+    pub(crate) fn new(max_lag_bytes: u64) -> (Self, watch::Receiver<Route>) {
         let (route, known) = watch::channel(Route::default());
         (Self { route, max_lag_bytes, settled: None, named: Arc::default() }, known)
     }

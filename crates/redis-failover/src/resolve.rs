@@ -3,6 +3,7 @@
 //! Lookups run outside the loop, and the last answer for each name is kept. So a slow or missing name server does not
 //! delay servers that were reached before.
 
+mod any_address;
 mod last_answer;
 mod retries;
 
@@ -15,6 +16,7 @@ use failover_core::addr::Addr;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
+pub(crate) use self::any_address::connect_any;
 pub(crate) use self::last_answer::{LastAnswer, LastAnswers};
 use self::retries::{Retries, RetryBudget};
 

@@ -10,17 +10,22 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::net::TcpStream;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::time::timeout;
 
 use super::login::NodeLogin;
 use crate::http_addr::HttpAddr;
-use crate::resolve::LastAnswers;
+use crate::resolve::{LastAnswers, connect_any};
 
 /// The reason if nothing listens at the address of a node.
 pub(super) const REFUSED: &str = "connection refused";
 /// Maximum time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Notices within four seconds that a host is gone.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(1))
+    .with_interval(Duration::from_secs(1))
+    .with_retries(3);
 /// Maximum time to read the body of an answer.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum length of an answer in bytes. A list of ten thousand groups with one replica each takes about a third of it.
@@ -31,6 +36,7 @@ pub(super) struct Recipient<'a> {
     pub(super) node: &'a HttpAddr,
     pub(super) login: &'a NodeLogin,
     pub(super) names: &'a LastAnswers,
+    pub(super) has_keepalive: bool,
 }
 
 /// Why there is no answer.
@@ -73,7 +79,7 @@ pub(super) async fn exchange(
 
 /// Sends a request on a connection of its own, and returns when the answer begins.
 pub(super) async fn send(
-    Recipient { node, login, names }: Recipient<'_>,
+    Recipient { node, login, names, has_keepalive }: Recipient<'_>,
     method: &Method,
     path: &str,
     body: Option<&Value>,
@@ -82,10 +88,14 @@ pub(super) async fn send(
     let sockets = names.resolve(&node.addr.to_string()).await;
     let sockets = sockets.map_err(|error| NoAnswer::NotSent(error.to_string()))?;
     let connect = async {
-        let stream = TcpStream::connect(&*sockets).await.map_err(|error| {
+        let stream = connect_any(sockets).await.map_err(|error| {
             let refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
             if refused { REFUSED.to_owned() } else { error.to_string() }
         })?;
+        if has_keepalive {
+            // The connection is usable without it.
+            let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
+        }
         login.handshake(node, stream).await
     };
     let stream = match timeout(CONNECT_TIMEOUT, connect).await {

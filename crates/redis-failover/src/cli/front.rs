@@ -1,24 +1,19 @@
 //! `redis-failover front`: a proxy next to an application that forwards to the servers of a group.
 
-use std::pin::pin;
+mod follower;
+
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
-use hyper::Method;
-use serde::Deserialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-use tokio::time::sleep;
 
-use super::answers::{OneGroup, ReadMetadata};
-use super::events::EventSource;
-use super::nodes::{self, Nodes, segment};
+use self::follower::Follower;
+use super::nodes::{self, Nodes};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::{ConfigError, Draft, FrontConfig, Given, Origin, Setting, Value};
-use crate::front::{RouteUpdater, for_group, serve};
+use crate::front::{for_group, serve};
 use crate::redis::{Login, Logins, LoginsByGroup};
-use crate::routed_group::RoutedGroup;
 
 const LISTEN: &str = "listen";
 const GROUP: &str = "group";
@@ -36,11 +31,6 @@ const SETTINGS: [(&str, &str, &str); 4] = [
 /// The settings for connections to servers, with the same names as on a node.
 const SERVER_SETTINGS: [&str; 5] =
     ["redis_tls", "redis_ca_file", "redis_cert_file", "redis_key_file", "redis_server_name"];
-
-/// How often a node is polled in addition to its event stream, to check that it is alive and to read the lag of replicas.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long it may take to answer.
-const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn command() -> Command {
     let settings =
@@ -95,7 +85,7 @@ pub(super) fn read(
         return Err(Origin::Flag { name: LISTEN }.error(why));
     }
     let logins = logins(matches)?;
-    let nodes = Nodes::read(matches, environment)?;
+    let nodes = Nodes::read(matches, environment)?.with_keepalive();
     Ok(Parsed::Job(Job::service(async move { run(config, &logins, &nodes).await })))
 }
 
@@ -116,13 +106,13 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
     let mut interrupt = signal(SignalKind::interrupt()).map_err(lost)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(lost)?;
     let group = config.group.clone();
-    let (front, mut updater) = for_group(&config, logins);
+    let (front, updater) = for_group(&config, logins);
     let (stop, stopped) = watch::channel(false);
     let serving = tokio::task::spawn_blocking(move || {
         serve(vec![(config, front)], false, None, &Arc::default(), stopped);
     });
     tokio::select! {
-        () = follow(&mut updater, &group, nodes) => {}
+        () = Follower::new(updater, group, nodes).run() => {}
         () = nodes.keep_resolving() => {}
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
@@ -130,102 +120,4 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
     stop.send_replace(true);
     let _ = serving.await;
     Ok(Exit::Done)
-}
-
-/// Tracks the servers of the group through the nodes. Never returns.
-async fn follow(updater: &mut RouteUpdater, group: &str, nodes: &Nodes) {
-    let mut group = group.to_owned();
-    let mut events: Option<EventSource> = None;
-    let mut trouble = None;
-    loop {
-        let mut is_told = false;
-        let answer = {
-            let path = format!("/v1/groups/{}", segment(&group));
-            let mut answer = pin!(nodes.ask(&Method::GET, &path, None, POLL_TIMEOUT));
-            loop {
-                tokio::select! {
-                    answer = &mut answer => break answer,
-                    Some(group) = next_change(&mut events) => {
-                        // The answer to a poll in flight is older than this event.
-                        is_told = true;
-                        updater.update(group);
-                    }
-                }
-            }
-        };
-        // A node without a leader may be cut off, and name a master that was replaced.
-        let answer =
-            answer.and_then(|answer| match answer.knows_leader() || !updater.knows_master() {
-                true => Ok(answer),
-                false => Err(Failure::new(Exit::NotAsked, "no node knows a leader".to_owned())),
-            });
-        let node = answer.as_ref().ok().map(|answer| answer.node.clone());
-        match answer.and_then(|answer| answer.read::<ReadMetadata<OneGroup<NamedGroup>>>()) {
-            Ok(answer) => {
-                let NamedGroup { name, routed } = answer.content.group;
-                // The address of the master finds the group only until a failover.
-                group = name.unwrap_or(group);
-                if !is_told {
-                    updater.update(routed);
-                }
-                if trouble.take().is_some() {
-                    tracing::info!("a node answers again");
-                }
-            }
-            Err(failure) if trouble.as_ref() != Some(&failure.message) => {
-                let effect = match updater.knows_master() {
-                    true => "clients are forwarded to the last known servers",
-                    false => "no master is known, so clients get errors",
-                };
-                tracing::warn!("{effect}: {}", failure.message);
-                trouble = Some(failure.message);
-            }
-            Err(_) => {}
-        }
-        if node.is_some() && events.as_ref().map(|events| &events.node) != node.as_ref() {
-            // The node that answered is the first that is asked.
-            events = EventSource::of_group(nodes, &group).await.ok();
-        }
-        let mut look_at = pin!(sleep(POLL_INTERVAL));
-        loop {
-            tokio::select! {
-                () = &mut look_at => break,
-                told = next_change(&mut events) => match told {
-                    Some(group) => updater.update(group),
-                    // Another node is asked at once.
-                    None => break,
-                },
-            }
-        }
-    }
-}
-
-/// Waits for the next change of the group; `None` when the stream ends. Waits for ever if there is no stream.
-async fn next_change(events: &mut Option<EventSource>) -> Option<RoutedGroup> {
-    let Some(listened) = events else { return std::future::pending().await };
-    loop {
-        let Ok(event) = listened.next().await else {
-            *events = None;
-            return None;
-        };
-        let told = serde_json::from_str::<GroupEvent>(&event.data).ok();
-        if let Some(group) = told.and_then(|mut told| told.group.or_else(|| told.groups.pop())) {
-            return Some(group);
-        }
-    }
-}
-
-#[derive(Deserialize)]
-struct NamedGroup {
-    name: Option<String>,
-    #[serde(flatten)]
-    routed: RoutedGroup,
-}
-
-/// An event of one group: the first has a list, the others what changed.
-#[derive(Deserialize)]
-struct GroupEvent {
-    group: Option<RoutedGroup>,
-    #[serde(default)]
-    groups: Vec<RoutedGroup>,
 }

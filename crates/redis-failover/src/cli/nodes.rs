@@ -49,6 +49,7 @@ pub(super) struct Nodes {
     /// When each node last could not be reached.
     unreachable: RefCell<BTreeMap<String, Instant>>,
     names: LastAnswers,
+    has_keepalive: bool,
     login: NodeLogin,
 }
 
@@ -117,10 +118,16 @@ impl Nodes {
                 addrs: RefCell::new(addrs),
                 unreachable: RefCell::default(),
                 names: LastAnswers::default(),
+                has_keepalive: false,
                 login,
             }),
             Err(why) => Err(origin.error(why)),
         }
+    }
+
+    /// Gives up connections to a host that is gone within seconds. That is too impatient for commands that change something.
+    pub(super) fn with_keepalive(self) -> Self {
+        Self { has_keepalive: true, ..self }
     }
 
     /// Asks for data that a node has already.
@@ -205,6 +212,9 @@ impl Nodes {
                     self.put_first(&node);
                     return Ok((node, response.into_body()));
                 }
+                Ok(response) if response.status() == StatusCode::CONFLICT => {
+                    silent.push((node, "too many clients listen to it".to_owned()));
+                }
                 Ok(response) => {
                     silent.push((node, format!("it answers with {}", response.status())));
                 }
@@ -224,7 +234,12 @@ impl Nodes {
     }
 
     fn recipient<'a>(&'a self, node: &'a HttpAddr) -> Recipient<'a> {
-        Recipient { node, login: &self.login, names: &self.names }
+        Recipient {
+            node,
+            login: &self.login,
+            names: &self.names,
+            has_keepalive: self.has_keepalive,
+        }
     }
 
     /// Whether a node that another one names may be asked. The token crosses a network without TLS only if the user named

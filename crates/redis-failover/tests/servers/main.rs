@@ -38,6 +38,7 @@ mod failover;
 mod fencing;
 mod flapping;
 mod front;
+mod front_nodes;
 mod front_tls;
 mod halt;
 mod hooks;
