@@ -86,7 +86,8 @@ impl Names {
         let lookup = Lookup { asked_at: Instant::now(), answer: answer.clone() };
         lookups.insert(host.to_owned(), lookup);
         let (ask, host, answers) = (self.ask, host.to_owned(), answer.subscribe());
-        tokio::task::spawn_blocking(move || {
+        // A runtime would wait for its own threads when it ends. If no thread can be started, the question counts as lost.
+        let _ = std::thread::Builder::new().name("lookup".to_owned()).spawn(move || {
             let found = ask(&host);
             answer.send_modify(|first| _ = first.get_or_insert((Instant::now(), found)));
         });
@@ -118,7 +119,6 @@ fn ask_system(host: &str) -> Answer {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Barrier;
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use tokio::task::JoinSet;
@@ -143,19 +143,19 @@ mod tests {
         assert!(ASKED.load(Ordering::Relaxed) > asked);
     }
 
-    #[tokio::test]
-    async fn a_lost_question_is_asked_again() {
+    #[test]
+    fn a_lost_question_is_asked_again_and_does_not_delay_the_exit() {
         static ASKED: AtomicU32 = AtomicU32::new(0);
-        static END: Barrier = Barrier::new(2);
         let names = Names::new(|_| {
             if ASKED.fetch_add(1, Ordering::Relaxed) == 0 {
-                END.wait();
+                std::thread::sleep(RESOLVE_TIMEOUT);
             }
             Ok(Vec::new())
         });
-        let answer = timeout(RESOLVE_TIMEOUT, names.look_up("db")).await;
-        END.wait();
-        assert_eq!(answer, Ok(Ok(Vec::new())));
+        let start = Instant::now();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        assert_eq!(runtime.expect("a runtime").block_on(names.look_up("db")), Ok(Vec::new()));
+        assert!(start.elapsed() < RESOLVE_TIMEOUT);
     }
 
     #[tokio::test]

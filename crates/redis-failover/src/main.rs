@@ -19,6 +19,8 @@ const EXIT_USAGE: u8 = 2;
 const EXIT_FAILED: u8 = 1;
 /// The doctor has found a problem.
 const EXIT_FOUND: u8 = 3;
+/// How long the exit waits for other threads. A lookup at a silent name server cannot be cancelled.
+const THREADS_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     let config = match cli::load(std::env::args_os(), |name| std::env::var_os(name)) {
@@ -62,8 +64,7 @@ fn main() -> ExitCode {
     };
     runtime.spawn(log.report_lost_lines());
     let ended = runtime.block_on(run(config, log.level()));
-    // A lookup at a silent name server cannot be cancelled.
-    runtime.shutdown_timeout(Duration::from_secs(1));
+    runtime.shutdown_timeout(THREADS_TIMEOUT);
     // The log is ended first, so that its lines do not mix with the message.
     drop(log);
     match ended {
@@ -198,7 +199,9 @@ fn run_job(job: Job) -> ExitCode {
 fn block_on<T>(command: impl Future<Output = T>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
-    Ok(runtime.block_on(command))
+    let result = runtime.block_on(command);
+    runtime.shutdown_timeout(THREADS_TIMEOUT);
+    Ok(result)
 }
 
 /// Prints a text, and ignores a closed standard output.
