@@ -90,6 +90,7 @@ mod http_addr;
 mod journal;
 mod listen;
 mod member;
+mod mutex;
 mod node_calls;
 mod notice_log;
 mod open_files;

@@ -25,7 +25,7 @@ mod write;
 mod zk;
 mod zk_place;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -43,6 +43,7 @@ use self::write::PendingProposal;
 use super::Ended;
 use crate::clock::Clock;
 use crate::http_addr::HttpAddr;
+use crate::mutex::lock;
 
 pub(crate) use self::etcd::EtcdPlace;
 pub(crate) use self::migrate::RecordStore;
@@ -316,8 +317,4 @@ impl ExternalBroker {
     fn cluster_state(&self) -> MutexGuard<'_, ClusterState> {
         lock(&self.0.cluster_state)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -27,7 +27,7 @@ mod types;
 
 use std::future::Future;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -54,6 +54,7 @@ pub(crate) use self::types::random;
 use self::types::{MemberId, ProcessRun, Raft};
 use crate::broker::Ended;
 use crate::clock::Clock;
+use crate::mutex::lock;
 use crate::peers::{Lane, Peers};
 
 /// Maximum number of events that wait for the driver. Raft waits when the queue is full.
@@ -426,10 +427,6 @@ impl RaftBroker {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         lock(&self.0.tasks).push(tokio::spawn(task));
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn config(settings: &RaftSettings) -> Result<Config, String> {

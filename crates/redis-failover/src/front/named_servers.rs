@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ use tokio_util::either::Either;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::resolve::{LOOKUP_INTERVAL, LastAnswer, Resolver};
+use crate::mutex::lock;
+use crate::resolve::{LOOKUP_INTERVAL, LastAnswer, Resolver, SOCKETS_MAX};
 use crate::routed_group::ServerProcess;
 
 /// The pause between two lookups for a new server that has no clients.
@@ -89,8 +90,7 @@ impl NamedServers {
     pub(super) fn checked(&self, addr: &str, socket: SocketAddr, stream: Stream) -> Stream {
         let Some((addresses, _)) = self.find(addr) else { return stream };
         let in_use = lock(&addresses).add_client(socket);
-        // Each read locks the token, so clients must not share one.
-        let outdated = Box::pin(in_use.child_token().cancelled_owned());
+        let outdated = Box::pin(CancellationToken::clone(&in_use).cancelled_owned());
         Either::Right(Box::new(CheckedStream { stream, outdated, _in_use: in_use }))
     }
 
@@ -141,8 +141,9 @@ async fn look_up_until(certain_at: Instant, addr: Addr, addresses: Arc<Mutex<Add
 /// Ends the connections to other addresses than `sockets`, if one of these accepts connections.
 async fn move_clients(addr: &Addr, addresses: &Mutex<Addresses>, sockets: &[SocketAddr]) {
     let used: Vec<SocketAddr> = lock(addresses).used().keys().copied().collect();
+    let tried = &sockets[..sockets.len().min(SOCKETS_MAX)];
     for old in used.into_iter().filter(|old| !sockets.contains(old)) {
-        let Ok(new) = connect_first(sockets).await.and_then(|stream| stream.peer_addr()) else {
+        let Ok(new) = connect_first(tried).await.and_then(|stream| stream.peer_addr()) else {
             return;
         };
         if let Some(token) = lock(addresses).in_use.remove(&old).and_then(|token| token.upgrade()) {
@@ -153,10 +154,6 @@ async fn move_clients(addr: &Addr, addresses: &Mutex<Addresses>, sockets: &[Sock
             token.cancel();
         }
     }
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl AsyncRead for CheckedStream {
@@ -204,16 +201,25 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let port = listener.local_addr().expect("it is bound").port();
         let addr = Addr::new("localhost", port).expect("an address");
-        let addresses: Arc<Mutex<Addresses>> = Arc::default();
+        let servers = NamedServers::default();
+        let report = |run_id: &str| {
+            let process = ServerProcess { run_id: Some(run_id.into()), state: State::Up };
+            servers.update([(addr.clone(), process)].into_iter());
+        };
+        report("first");
+        let (addresses, _) = servers.find(&addr.to_string()).expect("it is a name");
+        let expired =
+            tokio::spawn(look_up_until(Instant::now(), addr.clone(), Arc::clone(&addresses)));
+        lock(&servers.0).get_mut(&addr).expect("it is known")._lookups =
+            AbortOnDropHandle::new(expired);
+        report("first");
         let client_at = |ip: [u8; 4]| lock(&addresses).add_client((ip, port).into());
-        let new_for =
-            |time| look_up_until(Instant::now() + time, addr.clone(), Arc::clone(&addresses));
         let (current, old) = (client_at([127, 0, 0, 1]), client_at([127, 0, 0, 2]));
-        new_for(Duration::ZERO).await;
-        assert!(!old.is_cancelled());
+        assert!(timeout(LOOKUP_INTERVAL * 2, old.cancelled()).await.is_err());
 
-        new_for(LOOKUP_INTERVAL).await;
-        assert!(old.is_cancelled() && !current.is_cancelled());
+        report("second");
+        timeout(PATIENCE, old.cancelled()).await.expect("the name is followed");
+        assert!(timeout(LOOKUP_INTERVAL, current.cancelled()).await.is_err());
         // The name may lead there again.
         assert!(!client_at([127, 0, 0, 2]).is_cancelled());
     }

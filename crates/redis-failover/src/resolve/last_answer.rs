@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::LOOKUP_PATIENCE;
+use crate::mutex::lock;
 
 /// How often names are looked up in advance.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
@@ -52,7 +53,7 @@ impl LastAnswers {
     }
 
     fn of(&self, addr: &str) -> LastAnswer {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.0);
         all.entry(addr.to_owned()).or_default().clone()
     }
 }
@@ -81,10 +82,10 @@ impl LastAnswer {
 
     /// Empty if there is no answer.
     pub(crate) fn get(&self) -> Vec<SocketAddr> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 
     pub(crate) fn set(&self, sockets: Vec<SocketAddr>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = sockets;
+        *lock(&self.0) = sockets;
     }
 }

@@ -3,10 +3,12 @@
 //! The server may return at a new address, so a few names are looked up often. Hundreds at that rate would overload the name
 //! server, which replicas and applications need, too. Then a name waits the longer, the longer its server has been away.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+use crate::mutex::lock;
 
 /// The limits of the time between two lookups of one name.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -51,7 +53,7 @@ impl Retries {
 
 impl RetryBudget {
     fn try_spend(&self, now: Instant) -> bool {
-        let mut spent_until = self.spent_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spent_until = lock(&self.spent_until);
         let from = spent_until.map_or(now, |until| until.max(now));
         let is_left = from < now + BURST;
         if is_left {

@@ -4,7 +4,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +23,7 @@ use tokio_util::either::Either;
 
 use super::super::dial;
 use super::refusal::{EtcdRefusal, Remedy};
+use crate::mutex::lock;
 use crate::resolve::LastAnswers;
 use crate::tls::Outgoing;
 
@@ -461,10 +462,6 @@ impl Drop for UnansweredRequest<'_> {
             self.http.switch_away_from(server);
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
