@@ -97,6 +97,7 @@ mod open_files;
 mod peers;
 mod plural;
 mod published;
+mod race;
 mod redis;
 mod reload;
 mod requests;

@@ -98,10 +98,11 @@ pub(super) async fn send(
         }
         login.handshake(node, stream).await
     };
-    let stream = match timeout(CONNECT_TIMEOUT, connect).await {
+    let connect_limit = limit.min(CONNECT_TIMEOUT);
+    let stream = match timeout(connect_limit, connect).await {
         Ok(stream) => stream.map_err(NoAnswer::NotSent)?,
         Err(_) => {
-            let seconds = CONNECT_TIMEOUT.as_secs();
+            let seconds = connect_limit.as_secs();
             return Err(NoAnswer::NotSent(format!("no connection within {seconds} s")));
         }
     };

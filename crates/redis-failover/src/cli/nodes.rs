@@ -1,10 +1,10 @@
 //! Sends the requests of a command to nodes, over HTTP.
 //!
 //! Any node can answer. They are tried in turn, and the one that answers is asked first the next time. A change is sent
-//! to another node only if the one before certainly did nothing.
+//! to another node only if the one before certainly did nothing. So a node first has to show that it does not hang.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use super::output::clean;
 use super::{Environment, Exit, Failure};
 use crate::config::{ConfigError, Origin};
 use crate::http_addr::HttpAddr;
+use crate::race::first_success;
 use crate::resolve::LastAnswers;
 
 /// The flag that names nodes, and its variable.
@@ -36,6 +37,10 @@ const ADDR_DEFAULT: &str = "127.0.0.1:11000";
 
 /// Maximum time until a node begins to answer a simple question.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// After this time without a sign of life, the next node is tried as well.
+const HEAD_START: Duration = Duration::from_millis(500);
+/// For how long the node that was put first needs no new sign of life.
+const CHOSEN_FOR: Duration = Duration::from_secs(3);
 /// Maximum number of nodes that are asked for one answer, including those that others name as the leader.
 const ASKED_MAX: usize = 16;
 /// How long a leader that could not be reached is not preferred. A firewall may allow only the nodes that the user named.
@@ -46,6 +51,8 @@ const UNREACHABLE_FOR: Duration = Duration::from_secs(60);
 pub(super) struct Nodes {
     /// In the order in which they are tried.
     addrs: RefCell<Vec<HttpAddr>>,
+    /// When the first of them was put there.
+    chosen_at: Cell<Option<Instant>>,
     /// When each node last could not be reached.
     unreachable: RefCell<BTreeMap<String, Instant>>,
     names: LastAnswers,
@@ -116,6 +123,7 @@ impl Nodes {
             }
             Ok(addrs) => Ok(Self {
                 addrs: RefCell::new(addrs),
+                chosen_at: Cell::default(),
                 unreachable: RefCell::default(),
                 names: LastAnswers::default(),
                 has_keepalive: false,
@@ -151,15 +159,24 @@ impl Nodes {
     ) -> Result<NodeAnswer, Failure> {
         let may_change =
             *method != Method::GET && body.is_none_or(|body| body["dry_run"] != Value::Bool(true));
-        let mut next = VecDeque::from(self.addrs.borrow().clone());
+        let mut next = self.addrs.borrow().clone();
         let mut asked: Vec<HttpAddr> = Vec::new();
         let mut silent = Vec::new();
         // Errors that are reported only if no other node has a better answer.
         let (mut cut_off, mut undecided) = (None, None);
-        while let Some(node) = next.pop_front() {
-            if asked.contains(&node) || asked.len() == ASKED_MAX {
-                continue;
-            }
+        let mut is_chosen = self.chosen_at.get().is_some_and(|at| at.elapsed() < CHOSEN_FOR);
+        while asked.len() < ASKED_MAX {
+            let node = match std::mem::take(&mut is_chosen) {
+                true => next[0].clone(),
+                false => match self.first_alive(&next, limit.min(READ_TIMEOUT)).await {
+                    Ok(node) => node,
+                    Err(all) => {
+                        silent.extend(all);
+                        break;
+                    }
+                },
+            };
+            next.retain(|other| *other != node);
             asked.push(node.clone());
             let exchange = exchange(self.recipient(&node), method, path, body, limit);
             let heard = if may_change { until_ctrl_c(exchange).await } else { exchange.await };
@@ -172,8 +189,11 @@ impl Nodes {
                 Ok(answer) => cut_off = cut_off.or(Some(answer)),
                 Err(NodeRefusal::Final(failure)) => return Err(failure),
                 Err(NodeRefusal::NotLeader(failure, leader)) => {
-                    if let Some(leader) = leader.filter(|leader| self.may_ask(leader)) {
-                        next.push_front(leader);
+                    if let Some(leader) = leader
+                        && self.may_ask(&leader)
+                        && !asked.contains(&leader)
+                    {
+                        move_to_front(&mut next, &leader);
                     }
                     undecided = undecided.or(Some(failure));
                 }
@@ -186,9 +206,8 @@ impl Nodes {
                         ),
                     ));
                 }
-                Err(NodeRefusal::Silent(NoAnswer::NotSent(why) | NoAnswer::Unknown(why))) => {
-                    self.unreachable.borrow_mut().insert(node.to_string(), Instant::now());
-                    silent.push((node, why));
+                Err(NodeRefusal::Silent(no_answer)) => {
+                    silent.push(self.note_silence(&node, no_answer));
                 }
             }
         }
@@ -197,6 +216,28 @@ impl Nodes {
             (None, Some(failure)) => Err(failure),
             (None, None) => Err(Failure::new(Exit::NotAsked, no_answer_message(&silent))),
         }
+    }
+
+    /// The first of these nodes that answers a harmless question in any way, or why each is silent.
+    async fn first_alive(
+        &self,
+        nodes: &[HttpAddr],
+        limit: Duration,
+    ) -> Result<HttpAddr, Vec<(HttpAddr, String)>> {
+        let attempts = nodes.iter().map(async |node| {
+            match exchange(self.recipient(node), &Method::GET, "/v1/cluster", None, limit).await {
+                Ok(_) => Ok(node.clone()),
+                Err(no_answer) => Err(self.note_silence(node, no_answer)),
+            }
+        });
+        first_success(attempts, HEAD_START).await
+    }
+
+    /// Remembers that a node could not be reached, and returns it with the reason.
+    fn note_silence(&self, node: &HttpAddr, no_answer: NoAnswer) -> (HttpAddr, String) {
+        self.unreachable.borrow_mut().insert(node.to_string(), Instant::now());
+        let (NoAnswer::NotSent(why) | NoAnswer::Unknown(why)) = no_answer;
+        (node.clone(), why)
     }
 
     /// Begins to read a stream, from the first node that sends it.
@@ -218,10 +259,7 @@ impl Nodes {
                 Ok(response) => {
                     silent.push((node, format!("it answers with {}", response.status())));
                 }
-                Err(NoAnswer::NotSent(why) | NoAnswer::Unknown(why)) => {
-                    self.unreachable.borrow_mut().insert(node.to_string(), Instant::now());
-                    silent.push((node, why));
-                }
+                Err(no_answer) => silent.push(self.note_silence(&node, no_answer)),
             }
         }
         Err(Failure::new(Exit::NotAsked, no_answer_message(&silent)))
@@ -257,10 +295,14 @@ impl Nodes {
 
     /// Asks this node first from now on.
     pub(super) fn put_first(&self, node: &HttpAddr) {
-        let mut addrs = self.addrs.borrow_mut();
-        addrs.retain(|addr| addr != node);
-        addrs.insert(0, node.clone());
+        move_to_front(&mut self.addrs.borrow_mut(), node);
+        self.chosen_at.set(Some(Instant::now()));
     }
+}
+
+fn move_to_front(nodes: &mut Vec<HttpAddr>, node: &HttpAddr) {
+    nodes.retain(|other| other != node);
+    nodes.insert(0, node.clone());
 }
 
 /// The meaning of an answer, or of a missing one.

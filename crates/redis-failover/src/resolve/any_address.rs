@@ -4,24 +4,17 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+
+use crate::race::first_success;
 
 /// After this time without an answer, the next address of a name is tried as well.
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// The first connection that is accepted, or the last error. The caller limits the time.
 pub(crate) async fn connect_any(sockets: Vec<SocketAddr>) -> io::Result<TcpStream> {
-    let (mut sockets, mut attempts) = (sockets.into_iter(), FuturesUnordered::new());
-    loop {
-        attempts.extend(sockets.next().map(TcpStream::connect));
-        match timeout(HEAD_START, attempts.next()).await {
-            Ok(Some(Err(_))) if sockets.len() + attempts.len() > 0 => {}
-            Ok(result) => return result.ok_or(io::ErrorKind::NotFound)?,
-            Err(_) => {}
-        }
-    }
+    let connected = first_success(sockets.into_iter().map(TcpStream::connect), HEAD_START).await;
+    connected.map_err(|mut errors| errors.pop().unwrap_or(io::ErrorKind::NotFound.into()))
 }
 
 #[cfg(test)]

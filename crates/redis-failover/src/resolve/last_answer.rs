@@ -61,6 +61,9 @@ impl LastAnswers {
 impl LastAnswer {
     /// The addresses of `host:port`; the last ones if the name server is slow or fails.
     pub(crate) async fn resolve(&self, addr: &str) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(socket) = addr.parse() {
+            return Ok(vec![socket]);
+        }
         // A task of its own keeps a late answer.
         let mut lookup = tokio::spawn(self.clone().renew(addr.to_owned()));
         match (timeout(LOOKUP_PATIENCE, &mut lookup).await, self.get()) {

@@ -102,8 +102,11 @@ fn commands_work_through_any_node_that_answers() {
     wait_until("the dead node is missed", PATIENCE, || {
         ends(&nodes, &["members"], 0).stdout.contains("SILENT").then_some(())
     });
-    let said = ends(&nodes, &["status"], 0).stdout;
-    assert!(said.contains("2 of 3 nodes answer, 2 are needed"), "{said}");
+    // This comes from the leader, which may notice it later.
+    let said = wait_until("the leader misses it", PATIENCE, || {
+        let said = ends(&nodes, &["status"], 0).stdout;
+        said.contains("2 of 3 nodes answer, 2 are needed").then_some(said)
+    });
     assert!(said.contains("2 of 2 ready"), "{said}");
     // Only the leader knows who would take over.
     wait_until("the successor is named", PATIENCE, || {
@@ -118,6 +121,21 @@ fn commands_work_through_any_node_that_answers() {
     assert!(said.contains(&format!("is the master of {name} now: no writes for")), "{said}");
     assert_ne!(cluster.masters(alive), std::slice::from_ref(&name));
     assert_eq!(ends(&nodes, &["doctor", &name], 3).stderr, "");
+}
+
+/// The system accepts connections for a process that hangs. A change that went there must not be sent to another node.
+#[test]
+fn a_change_is_not_sent_to_a_node_that_hangs() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (mut hung, daemon) = (Daemon::start(&[]), guard(&group, &[]));
+    let nodes = format!("{},{}", hung.http(), daemon.http());
+    hung.process().stop();
+    wait_until("it is switched", PATIENCE, || {
+        let ended = run(&nodes, &["switchover", &group.master.addr(), "--yes"]);
+        assert!(matches!(ended.code(), 0 | 3), "{}", ended.stderr);
+        (ended.code() == 0).then_some(())
+    });
+    assert_eq!(daemon.get("/master").body, group.replicas[0].addr());
 }
 
 #[test]
@@ -237,19 +255,20 @@ fn commands_pause_a_group_set_rules_and_show_its_history() {
     ends(&nodes, &["forget", &name, &name, "--yes"], 0);
 }
 
-/// Answers successive requests with `answers`, and returns the requests.
-fn pretend(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
+/// A node that shows that it is alive, and then gives this answer. The thread returns the request that got it.
+fn pretend(answer: String) -> (String, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let addr = listener.local_addr().expect("it is bound").to_string();
     let asked = thread::spawn(move || {
-        let answer = |answer: String| {
+        let reply = |answer: String| {
             let (mut stream, _) = listener.accept().expect("somebody asks");
             let mut request = [0; 4096];
             let length = stream.read(&mut request).expect("it is a request");
             stream.write_all(answer.as_bytes()).expect("the answer is waited for");
             String::from_utf8_lossy(&request[..length]).into_owned()
         };
-        answers.into_iter().map(answer).collect()
+        assert!(reply(http("200 OK", &json!({}))).starts_with("GET "));
+        reply(answer)
     });
     (addr, asked)
 }
@@ -287,21 +306,20 @@ fn an_unknown_outcome_is_never_reported_as_a_failure() {
         (http("409 Conflict", &error("busy", None)), 3, "a sentence"),
         (http("400 Bad Request", &error("bad_request", None)), 2, "a sentence"),
     ] {
-        let (node, asked) = pretend(vec![answer]);
+        let (node, asked) = pretend(answer);
         let other = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         other.set_nonblocking(true).expect("a listener can be asked");
         let nodes = format!("{node},{}", other.local_addr().expect("it is bound"));
         let ended = ends(&nodes, &["switchover", "shop", "--yes"], code);
         assert!(ended.stderr.contains(words), "{words}: {}", ended.stderr);
-        assert_eq!(asked.join().expect("it answered").len(), 1);
+        assert!(asked.join().expect("it answered").starts_with("POST "));
         assert!(other.accept().is_err(), "{words}: another node was asked");
     }
     // A node that certainly did nothing names the leader, which is asked next.
-    let (leader, asked) = pretend(vec![http("200 OK", &replaced("done"))]);
-    let (node, _) =
-        pretend(vec![http("503 Service Unavailable", &error("no_leader", Some(&leader)))]);
+    let (leader, asked) = pretend(http("200 OK", &replaced("done")));
+    let (node, _) = pretend(http("503 Service Unavailable", &error("no_leader", Some(&leader))));
     ends(&node, &["switchover", "shop", "--yes", "--timeout", "700"], 0);
-    let asked = asked.join().expect("it answered").concat();
+    let asked = asked.join().expect("it answered");
     assert!(asked.starts_with("POST /v1/groups/shop/switchover HTTP/1.1\r\n"), "{asked}");
     assert!(asked.contains("\"timeout_ms\":700"), "{asked}");
 }
