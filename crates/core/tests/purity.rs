@@ -1,6 +1,6 @@
 //! What this crate must not depend on, and what no file of the repository may have in it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -96,6 +96,34 @@ fn files_stay_short() {
             "{name} has {lines} lines without tests, but may have {LINES_MAX}: divide it"
         );
     }
+}
+
+/// A search for a name must find one type.
+#[test]
+fn no_two_types_have_the_same_name() {
+    let mut homes = BTreeMap::new();
+    for file in files() {
+        let path = file.strip_prefix(ROOT).expect("it is below the root").display().to_string();
+        // A build without TLS has its own versions of some types.
+        let is_exempt =
+            ["tests", "crates/sim", "tls/without.rs"].iter().any(|part| path.contains(part));
+        if is_exempt || !path.contains("/src/") {
+            continue;
+        }
+        // The core and the front have each published a `Role`.
+        for name in read(&file).lines().filter_map(declared_type).filter(|name| *name != "Role") {
+            let home = homes.entry(name.to_owned()).or_insert(path.clone());
+            assert_eq!(*home, path, "both have a type {name}: rename one");
+        }
+    }
+    assert!(homes.len() > 500, "only {} types", homes.len());
+}
+
+/// The name of the type that begins on this line, at the top level of a file.
+fn declared_type(line: &str) -> Option<&str> {
+    let mut words = line.split(' ').skip_while(|word| word.starts_with("pub"));
+    words.next().filter(|word| ["struct", "enum", "trait", "type"].contains(word))?;
+    words.next()?.split(|c: char| !c.is_alphanumeric()).next()
 }
 
 /// Each part of a group's state is changed in one file. A field that other files can reach must therefore be a type

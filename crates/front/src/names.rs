@@ -45,25 +45,25 @@ pub async fn resolve(addr: &str) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Addresses without a port, or the parts of an error.
-type Answer = Result<Vec<SocketAddr>, (io::ErrorKind, String)>;
+type LookupResult = Result<Vec<SocketAddr>, (io::ErrorKind, String)>;
 
 struct Names {
     /// Blocks until the name server has answered.
-    ask: fn(&str) -> Answer,
+    ask: fn(&str) -> LookupResult,
     lookups: Mutex<BTreeMap<String, Lookup>>,
 }
 
 struct Lookup {
     asked_at: Instant,
-    answer: watch::Sender<Option<(Instant, Answer)>>,
+    answer: watch::Sender<Option<(Instant, LookupResult)>>,
 }
 
 impl Names {
-    const fn new(ask: fn(&str) -> Answer) -> Self {
+    const fn new(ask: fn(&str) -> LookupResult) -> Self {
         Self { ask, lookups: Mutex::new(BTreeMap::new()) }
     }
 
-    async fn look_up(&self, host: &str) -> Answer {
+    async fn look_up(&self, host: &str) -> LookupResult {
         loop {
             let mut answers = self.join_lookup(host);
             if let Ok(Ok(answer)) = timeout(REPEAT_DELAY, answers.wait_for(Option::is_some)).await
@@ -75,7 +75,7 @@ impl Names {
     }
 
     /// Asks the name server, unless there is a recent question or answer.
-    fn join_lookup(&self, host: &str) -> watch::Receiver<Option<(Instant, Answer)>> {
+    fn join_lookup(&self, host: &str) -> watch::Receiver<Option<(Instant, LookupResult)>> {
         let mut lookups = self.lookups.lock().unwrap_or_else(PoisonError::into_inner);
         let answer = match lookups.get(host).filter(|lookup| !lookup.is_expired()) {
             Some(lookup) if lookup.is_overdue() => lookup.answer.clone(),
@@ -106,7 +106,7 @@ impl Lookup {
 }
 
 /// The standard library does not tell a name that is gone from a name server that fails.
-fn ask_system(host: &str) -> Answer {
+fn ask_system(host: &str) -> LookupResult {
     let hints = AddrInfoHints { socktype: SockType::Stream.into(), ..AddrInfoHints::default() };
     match dns_lookup::getaddrinfo(Some(host), None, Some(hints)) {
         Ok(found) => Ok(found.flatten().map(|info| info.sockaddr).collect()),

@@ -20,7 +20,7 @@ use tokio_util::io::poll_read_buf;
 use crate::budget::MemoryReservation;
 use crate::command::CommandClass;
 use crate::dial::Stream;
-use crate::replies::{Refusal, ReplyScanner};
+use crate::replies::{ReplyScanner, ServerRefusal};
 use crate::requests::{CannotResume, OwedReply, PendingRequests};
 use crate::route::Role;
 use crate::session::ClientSession;
@@ -82,7 +82,7 @@ pub(crate) struct Relay<C> {
     /// The number of requests that the server refused because of its role or state.
     refused: Option<usize>,
     /// The last refusal in the current read.
-    refused_now: Option<Refusal>,
+    refused_now: Option<ServerRefusal>,
     /// The server may have been a master again for a moment after a refusal, and executed a later request.
     may_have_executed: bool,
     /// The front routes to replicas, so the refusal of a write is forwarded to the client.

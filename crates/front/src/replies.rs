@@ -74,7 +74,7 @@ impl ReplyScanner {
 
 /// The server state that an error reply indicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum ServerRefusal {
     /// The server is a replica, or became one while the client was blocked.
     NotMaster,
     /// The server cannot serve any client at the moment.
@@ -84,7 +84,7 @@ pub(crate) enum Refusal {
 }
 
 /// Recognises errors which mean that the server did not execute the request because of its current role or state.
-pub(crate) fn refusal(error: &[u8]) -> Option<Refusal> {
+pub(crate) fn refusal(error: &[u8]) -> Option<ServerRefusal> {
     const READ_ONLY: &[u8] = b"READONLY You can't write against a read only replica";
     let error = error.strip_prefix(b"-")?;
     let has = |text: &[u8]| memchr::memmem::find(error, text).is_some();
@@ -101,14 +101,14 @@ pub(crate) fn refusal(error: &[u8]) -> Option<Refusal> {
         _ => false,
     };
     if is_not_master {
-        Some(Refusal::NotMaster)
+        Some(ServerRefusal::NotMaster)
     } else if error.starts_with(b"LOADING ") && has(b"is loading the dataset")
         || error.starts_with(b"MASTERDOWN Link with")
     {
         // The first word is not enough: a script can return it after it has written.
-        Some(Refusal::NotReady)
+        Some(ServerRefusal::NotReady)
     } else {
-        error.starts_with(b"ERR max number of clients").then_some(Refusal::TooManyClients)
+        error.starts_with(b"ERR max number of clients").then_some(ServerRefusal::TooManyClients)
     }
 }
 
@@ -120,7 +120,7 @@ fn is_redirect(error: &[u8]) -> bool {
     port.is_some() && !addr.contains(&b' ')
 }
 
-/// Whether the results of a transaction contain a [`Refusal::NotMaster`]. A replica executes none of the writes.
+/// Whether the results of a transaction contain a [`ServerRefusal::NotMaster`]. A replica executes none of the writes.
 pub(crate) fn has_refusal(results: &[u8]) -> bool {
     let Some((header, mut rest)) = line(results) else { return false };
     if !header.starts_with(b"*") {
@@ -129,7 +129,7 @@ pub(crate) fn has_refusal(results: &[u8]) -> bool {
     let mut replies = ReplyScanner::default();
     while !rest.is_empty() {
         let Ok((bytes, true)) = replies.advance(rest) else { return false };
-        if rest.starts_with(b"-") && refusal(&rest[..bytes]) == Some(Refusal::NotMaster) {
+        if rest.starts_with(b"-") && refusal(&rest[..bytes]) == Some(ServerRefusal::NotMaster) {
             return true;
         }
         rest = &rest[bytes..];
@@ -253,24 +253,24 @@ mod tests {
     fn refusals_are_distinguished_from_other_errors() {
         let read_only = "READONLY You can't write against a read only replica";
         for (error, expected) in [
-            (format!("-{read_only}.\r\n"), Some(Refusal::NotMaster)),
-            (format!("-{read_only}. script: ad06, on @user_script:1.\r\n"), Some(Refusal::NotMaster)),
+            (format!("-{read_only}.\r\n"), Some(ServerRefusal::NotMaster)),
+            (format!("-{read_only}. script: ad06, on @user_script:1.\r\n"), Some(ServerRefusal::NotMaster)),
             (
                 format!("-EXECABORT Transaction discarded because of: {read_only}.\r\n"),
-                Some(Refusal::NotMaster),
+                Some(ServerRefusal::NotMaster),
             ),
             (
                 "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n".into(),
-                Some(Refusal::NotMaster),
+                Some(ServerRefusal::NotMaster),
             ),
             ("-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n".into(), None),
-            ("-LOADING Redis is loading the dataset in memory\r\n".into(), Some(Refusal::NotReady)),
-            ("-ERR max number of clients reached\r\n".into(), Some(Refusal::TooManyClients)),
+            ("-LOADING Redis is loading the dataset in memory\r\n".into(), Some(ServerRefusal::NotReady)),
+            ("-ERR max number of clients reached\r\n".into(), Some(ServerRefusal::TooManyClients)),
             ("-EXECABORT Transaction discarded because of previous errors.\r\n".into(), None),
             ("-READONLY of my own\r\n".into(), None),
             ("-MISCONF Redis is configured to save\r\n".into(), None),
             ("+OK\r\n".into(), None),
-            ("-REDIRECT 10.0.0.2:6379\r\n".into(), Some(Refusal::NotMaster)),
+            ("-REDIRECT 10.0.0.2:6379\r\n".into(), Some(ServerRefusal::NotMaster)),
             ("-REDIRECT to the shop at 8:30\r\n".into(), None),
         ] {
             assert_eq!(refusal(error.as_bytes()), expected, "{error}");

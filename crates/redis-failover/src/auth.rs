@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tokio_util::either::Either;
 
 use crate::config::{Config, ListenAddr};
-use crate::listen::Stream;
+use crate::listen::ClientStream;
 use crate::tls;
 use crate::watched_files::WatchedFiles;
 use tokens::TokenFile;
@@ -64,7 +64,7 @@ impl Peer {
     pub(crate) const REMOTE: Self =
         Self { is_private: false, is_encrypted: false, has_certificate: false };
 
-    pub(crate) fn of(stream: &Stream) -> Self {
+    pub(crate) fn of(stream: &ClientStream) -> Self {
         match stream {
             Either::Left(socket) => {
                 let is_here = |addr: SocketAddr| addr.ip().to_canonical().is_loopback();

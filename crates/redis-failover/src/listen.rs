@@ -113,7 +113,7 @@ impl ClientLimit {
 }
 
 /// A connection with a client, encrypted or not.
-pub(crate) type Stream = Either<TcpStream, Accepted>;
+pub(crate) type ClientStream = Either<TcpStream, Accepted>;
 
 /// An open listener.
 #[derive(Debug)]
@@ -205,7 +205,7 @@ impl IncomingConnection {
     ///
     /// # Errors
     /// If the handshake fails or takes too long.
-    pub(crate) async fn handshake(self, refusal: &str) -> io::Result<Stream> {
+    pub(crate) async fn handshake(self, refusal: &str) -> io::Result<ClientStream> {
         let Self { mut socket, certificates } = self;
         let Some(certificates) = certificates else { return Ok(Either::Left(socket)) };
         let peer = socket.peer_addr()?;

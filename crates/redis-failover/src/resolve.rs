@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 
 pub(crate) use self::any_address::connect_any;
 pub(crate) use self::last_answer::{LastAnswer, LastAnswers};
-use self::retries::{Retries, RetryBudget};
+use self::retries::{LookupRetries, RetryBudget};
 
 /// Maximum time for the name server. A late answer is kept for the next time.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ struct CachedName {
     last_accepted: Option<SocketAddr>,
     /// Why the last lookup failed.
     error: Option<String>,
-    retries: Retries,
+    retries: LookupRetries,
 }
 
 impl CachedName {
@@ -131,7 +131,7 @@ impl Resolver {
         {
             known.sockets[..=at].rotate_right(1);
             known.last_accepted = Some(socket);
-            known.retries = Retries::default();
+            known.retries = LookupRetries::default();
         }
     }
 

@@ -15,7 +15,7 @@ use crate::view::{How, State};
 use crate::watch::{Death, Watch};
 
 /// A diagnosis and its reason.
-type Finding = (Diagnosis, String);
+type DiagnosisWithReason = (Diagnosis, String);
 
 impl See<'_> {
     /// The reason of the current diagnosis, with current figures if the diagnosis still holds.
@@ -35,7 +35,7 @@ impl See<'_> {
     }
 
     /// Diagnoses the group. `dissent` is what speaks against the death of its master.
-    pub(crate) fn diagnose(&self, dissent: Option<&Dissent>) -> Finding {
+    pub(crate) fn diagnose(&self, dissent: Option<&Dissent>) -> DiagnosisWithReason {
         let master = &self.record.master;
         let Some(watch) = self.master() else {
             return (Diagnosis::NotYetSeen, format!("{master} is not monitored yet"));
@@ -117,7 +117,7 @@ impl See<'_> {
     }
 
     /// The finding for a group that can be failed over.
-    fn healthy(&self, watch: &Watch) -> Finding {
+    fn healthy(&self, watch: &Watch) -> DiagnosisWithReason {
         let healthy = self.describe_healthy(watch);
         if let Some(why) = self.failovers.describe_flapping(self.now, &self.policy) {
             return (Diagnosis::Flapping, format!("{healthy}; {why}"));

@@ -41,7 +41,7 @@ impl CopyOrders {
 
 /// What a replica does after its full copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Copied {
+pub(crate) enum AfterCopy {
     /// It receives no writes, so its order to copy can be ended.
     Idle,
     /// It receives writes. LedisDB freezes for good if it is told to stop replicating just as one arrives.
@@ -50,7 +50,7 @@ pub(crate) enum Copied {
 
 impl Plan<'_> {
     /// `None` unless a replica that was told to load a full copy has it, and was watched long enough since.
-    pub(crate) fn copied(&self, addr: &Addr) -> Option<Copied> {
+    pub(crate) fn copied(&self, addr: &Addr) -> Option<AfterCopy> {
         let see = self.see;
         let watch = see.watches.get(addr)?;
         let facts = watch.facts().filter(|facts| see.follows_recorded(addr, facts))?;
@@ -60,15 +60,15 @@ impl Plan<'_> {
             return None;
         }
         if facts.offset < master.offset {
-            return Some(Copied::Busy);
+            return Some(AfterCopy::Busy);
         }
         // The last write arrived within one interval after this time.
-        let Some(fed_at) = watch.heard_master() else { return Some(Copied::Idle) };
+        let Some(fed_at) = watch.heard_master() else { return Some(AfterCopy::Idle) };
         if fed_at + see.policy.check_interval + see.policy.copied_after <= facts.asked_at {
-            return Some(Copied::Idle);
+            return Some(AfterCopy::Idle);
         }
         // The first writes may be those that the master took during the copy.
-        (fed_at >= since + see.policy.copied_after).then_some(Copied::Busy)
+        (fed_at >= since + see.policy.copied_after).then_some(AfterCopy::Busy)
     }
 
     pub(crate) fn told_to_copy_at(&self, addr: &Addr) -> Time {

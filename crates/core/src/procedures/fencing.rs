@@ -25,7 +25,7 @@ mod leaving;
 mod send;
 
 use leaving::Removal;
-use send::Retries;
+use send::FenceRetries;
 
 /// More replicas than any server has: a master with this setting accepts no writes.
 const NEVER_ENOUGH: u32 = 1_000_000;
@@ -34,7 +34,7 @@ const NEVER_ENOUGH: u32 = 1_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct Fences {
     /// When each instance may get its setting again.
-    retries: Retries,
+    retries: FenceRetries,
     /// The restoring of the settings before the group is removed.
     removal: Removal,
 }

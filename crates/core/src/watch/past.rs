@@ -9,7 +9,7 @@ use crate::time::Time;
 
 /// A full copy that an instance took from the master that it went on following.
 #[derive(Clone, Debug)]
-pub(crate) struct Copied {
+pub(crate) struct TakenCopy {
     /// The source of the copy, by the address that the replica uses for it.
     pub(crate) of: Addr,
     /// The master's replication history, which the replica received with the copy.
@@ -38,7 +38,7 @@ pub(crate) struct Position {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Past {
     /// The copy that the instance was seen to complete.
-    copied: Option<Copied>,
+    copied: Option<TakenCopy>,
     /// The last position of the previous process.
     previous_position: Option<Box<Position>>,
     /// Whether the present process was a master when it was first read.
@@ -160,7 +160,7 @@ impl Watch {
 
     /// The completed copy, if the instance was also read before it. The master may have begun a new history for this copy,
     /// and died before it was read again.
-    pub(crate) fn copied(&self) -> Option<&Copied> {
+    pub(crate) fn copied(&self) -> Option<&TakenCopy> {
         self.past.copied.as_ref()
     }
 
@@ -180,7 +180,7 @@ impl Watch {
         if let Some(id) = has.filter(|_| took && ended) {
             let was_seen = *link_before == Link::Syncing;
             let (of, id, at) = (of.clone(), id.clone(), facts.asked_at);
-            self.past.copied = Some(Copied { of, id, was_seen, at });
+            self.past.copied = Some(TakenCopy { of, id, was_seen, at });
         }
     }
 

@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::{Relay, RelayEvent};
 use crate::command::CommandClass;
 use crate::replies::{
-    Refusal, ReplyOrMessage, ReplyScanner, has_refusal, refusal, reply_or_message,
+    ReplyOrMessage, ReplyScanner, ServerRefusal, has_refusal, refusal, reply_or_message,
 };
 use crate::requests::{Entry, OwedReply};
 use crate::words::{line, words};
@@ -32,7 +32,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         if is_error {
             let Some(end) = memchr(b'\n', frame) else { return Ok(None) };
             let refusal = refusal(&frame[..end]);
-            let is_answer = self.is_for_reads && refusal == Some(Refusal::NotMaster);
+            let is_answer = self.is_for_reads && refusal == Some(ServerRefusal::NotMaster);
             if let Some(refusal) = refusal.filter(|_| !is_answer) {
                 self.note_refusal(refusal);
             }
@@ -57,7 +57,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             && is_complete(frame)
             && has_refusal(frame)
         {
-            self.note_refusal(Refusal::NotMaster);
+            self.note_refusal(ServerRefusal::NotMaster);
         }
         if self.refused.is_some() {
             // Other replies may follow in `frame`, and a frame without a complete line is classified again.
@@ -110,11 +110,11 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Records a refusal. This server gets no more requests.
-    fn note_refusal(&mut self, refusal: Refusal) {
-        let none_read = refusal == Refusal::TooManyClients;
+    fn note_refusal(&mut self, refusal: ServerRefusal) {
+        let none_read = refusal == ServerRefusal::TooManyClients;
         self.refused.get_or_insert(if none_read { usize::MAX } else { 0 });
         self.refused_now = Some(refusal);
-        self.may_have_executed &= refusal != Refusal::NotMaster;
+        self.may_have_executed &= refusal != ServerRefusal::NotMaster;
     }
 
     /// Handles the confirmation that a subscription began or ended.
@@ -153,7 +153,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return Err(RelayEvent::Finished);
         }
         // On a replica, a published message reaches the wrong clients, and scripts and transactions cannot write.
-        self.may_have_executed |= self.refused_now != Some(Refusal::NotMaster);
+        self.may_have_executed |= self.refused_now != Some(ServerRefusal::NotMaster);
         Ok(FrameKind::Refused)
     }
 }

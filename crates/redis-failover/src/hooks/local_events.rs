@@ -28,13 +28,13 @@ const OUTAGE_MIN: Duration = Duration::from_secs(2);
 pub(crate) struct LocalEvents {
     contact: LeaderContact,
     /// The masters that are down, while this node leads.
-    down: BTreeMap<GroupName, Outage>,
+    down: BTreeMap<GroupName, ReportedOutage>,
     outages_checked_at: Option<Time>,
 }
 
 /// A master that is down, and what notification scripts were told of it after `+sdown`.
 #[derive(Debug)]
-struct Outage {
+struct ReportedOutage {
     master: Addr,
     since: Time,
     told_odown: bool,
@@ -119,7 +119,7 @@ impl LocalEvents {
         }
         let call = about_master(HookEvent::MasterDown, dispatcher, fleet, (group, master), reason);
         let (master, since) = (master.clone(), call.happened_at);
-        let outage = Outage { master, since, told_odown: false, told_no_candidate: false };
+        let outage = ReportedOutage { master, since, told_odown: false, told_no_candidate: false };
         self.down.insert(group.clone(), outage);
         dispatcher.send_local(call, fleet.leadership().token());
     }

@@ -20,7 +20,7 @@ const BURST: Duration = Duration::from_secs(1);
 
 /// The lookups of one name since a connection was last accepted.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Retries {
+pub(super) struct LookupRetries {
     /// When the first and the last one began.
     span: Option<(Instant, Instant)>,
     is_asking: bool,
@@ -32,7 +32,7 @@ pub(super) struct RetryBudget {
     spent_until: Mutex<Option<Instant>>,
 }
 
-impl Retries {
+impl LookupRetries {
     /// Whether a lookup is due. If so, [`Self::end`] must follow.
     pub(super) fn try_begin(&mut self, now: Instant, budget: &RetryBudget) -> bool {
         let is_due = self.span.is_none_or(|(first, last)| {
@@ -70,7 +70,7 @@ mod tests {
     /// The lookups of each name in the second minute, if all servers are tried every 10 ms.
     fn lookups(names: usize) -> Vec<u32> {
         let (start, budget) = (Instant::now(), RetryBudget::default());
-        let mut names = vec![(Retries::default(), 0); names];
+        let mut names = vec![(LookupRetries::default(), 0); names];
         for millis in (0..120_000).step_by(10) {
             for (retries, count) in &mut names {
                 if retries.try_begin(start + Duration::from_millis(millis), &budget) {

@@ -16,7 +16,7 @@ use super::reply::ClientReply;
 use super::session::Session;
 use super::{SentinelState, commands, request};
 use crate::auth::Peer;
-use crate::listen::{IncomingConnection, Stream, WITHOUT_TLS};
+use crate::listen::{ClientStream, IncomingConnection, WITHOUT_TLS};
 
 /// Maximum time that a write may block because the client does not read.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +45,7 @@ pub(super) async fn client(arrival: IncomingConnection, context: Arc<SentinelSta
     let _ = stream.shutdown().await;
 }
 
-type TimedStream<'a> = Pin<&'a mut TimeoutStream<Stream>>;
+type TimedStream<'a> = Pin<&'a mut TimeoutStream<ClientStream>>;
 
 async fn run(mut session: Session, mut stream: TimedStream<'_>) -> io::Result<()> {
     let mut input = BytesMut::new();

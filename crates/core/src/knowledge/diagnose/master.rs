@@ -1,6 +1,6 @@
 //! What is wrong with the recorded master: it is dead, has lost its data or its role, or refuses writes.
 
-use super::Finding;
+use super::DiagnosisWithReason;
 use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::diagnosis::Diagnosis;
@@ -12,7 +12,12 @@ use crate::watch::{Death, Watch};
 
 impl See<'_> {
     /// How the master died, or what prevents its replacement.
-    pub(super) fn dead(&self, watch: &Watch, death: Death, dissent: Option<&Dissent>) -> Finding {
+    pub(super) fn dead(
+        &self,
+        watch: &Watch,
+        death: Death,
+        dissent: Option<&Dissent>,
+    ) -> DiagnosisWithReason {
         let died = self.describe_death(death);
         let answering = self.others().any(|(addr, watch)| {
             watch.state() == State::Up || self.term.facts(self.now, &self.policy, addr).is_some()
@@ -68,7 +73,7 @@ impl See<'_> {
         &self,
         watch: &Watch,
         dissent: Option<&Dissent>,
-    ) -> Option<Finding> {
+    ) -> Option<DiagnosisWithReason> {
         let master = &self.record.master;
         match self.reign.restarted() {
             Some(Restarted::Emptied) => {

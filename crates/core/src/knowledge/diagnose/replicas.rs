@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use super::Finding;
+use super::DiagnosisWithReason;
 use crate::instance::Role;
 use crate::knowledge::See;
 use crate::knowledge::diagnosis::Diagnosis;
@@ -11,7 +11,7 @@ use crate::watch::Watch;
 
 impl See<'_> {
     /// An instance that is a second master, or follows another server than the recorded master.
-    pub(super) fn wrong_role(&self) -> Option<Finding> {
+    pub(super) fn wrong_role(&self) -> Option<DiagnosisWithReason> {
         let master = &self.record.master;
         // An instance that answers late would end the report with every probe, and bring it back with every answer.
         let is_reported = matches!(
@@ -45,7 +45,7 @@ impl See<'_> {
     }
 
     /// A replica with far more writes than its master. Without a run id, nothing else shows a loss that this node has missed.
-    pub(super) fn unseen_loss(&self) -> Option<Finding> {
+    pub(super) fn unseen_loss(&self) -> Option<DiagnosisWithReason> {
         // A replica that is read after its master may only seem to have more. That must neither begin nor end the report.
         let is_reported = self.conclusion.diagnosis() == Diagnosis::MasterRestartedEmpty;
         self.others().find_map(|(addr, watch)| {
@@ -58,7 +58,7 @@ impl See<'_> {
     }
 
     /// Why the replicas could not replace the master, or one of them falls behind.
-    pub(super) fn wrong_with_replicas(&self) -> Option<Finding> {
+    pub(super) fn wrong_with_replicas(&self) -> Option<DiagnosisWithReason> {
         let master = &self.record.master;
         let is_new = |watch: &Watch| {
             watch.state() == State::Unknown

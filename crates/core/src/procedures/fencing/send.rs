@@ -20,7 +20,7 @@ const FORGIVEN_AFTER: Duration = Duration::from_secs(3600);
 
 /// When the leader may send each instance its setting again.
 #[derive(Debug, Default)]
-pub(super) struct Retries {
+pub(super) struct FenceRetries {
     /// The command failed.
     failed: BTreeMap<Addr, Backoff>,
     /// The setting was applied but not persisted. This does not delay a different setting.
@@ -31,7 +31,7 @@ pub(super) struct Retries {
     unable: BTreeSet<Addr>,
 }
 
-impl Retries {
+impl FenceRetries {
     /// The instances whose last command failed, and until when each gets no other.
     pub(super) fn waiting(&self, now: Time) -> impl Iterator<Item = (&Addr, Time)> {
         self.failed.iter().filter_map(move |(addr, backoff)| Some((addr, backoff.pause_end(now)?)))

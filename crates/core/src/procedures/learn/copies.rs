@@ -7,7 +7,7 @@ use crate::addr::Addr;
 use crate::knowledge::copies::awaits_full_copy;
 use crate::knowledge::reign::Restarted;
 use crate::plan::Plan;
-use crate::plan::copies::Copied;
+use crate::plan::copies::AfterCopy;
 use crate::record::{FullCopy, GroupEntry};
 use crate::time::Time;
 use crate::watch::Watch;
@@ -43,10 +43,10 @@ pub(super) fn learn_of_own_data(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
     }
 }
 
-/// A [busy](Copied::Busy) replica keeps its order to copy, and is a normal replica otherwise.
+/// A [busy](AfterCopy::Busy) replica keeps its order to copy, and is a normal replica otherwise.
 pub(super) fn learn_of_busy_replicas(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
     for (addr, known) in &mut entry.instances {
-        if known.copy == Some(FullCopy::Told) && plan.copied(addr) == Some(Copied::Busy) {
+        if known.copy == Some(FullCopy::Told) && plan.copied(addr) == Some(AfterCopy::Busy) {
             known.copy = None;
             let sentence = format!(
                 "{addr} has its full copy; until the next change of master it copies everything again if \

@@ -2,7 +2,7 @@
 //!
 //! The order for the copy stays in force and would repeat the copy whenever the link is lost. To end it, the replica is
 //! disconnected from its master for a moment, as a master that refuses writes, and then follows again. That is only done
-//! while it is [idle](Copied::Idle).
+//! while it is [idle](AfterCopy::Idle).
 
 use super::defect::Defect;
 use super::{Next, Repair};
@@ -11,7 +11,7 @@ use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::plan::Plan;
-use crate::plan::copies::Copied;
+use crate::plan::copies::AfterCopy;
 use crate::record::FullCopy;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -47,7 +47,7 @@ impl Repair {
             _ if !follows => return None,
             // This also applies during a copy that the replica started itself, because that copy is old.
             Some(FullCopy::Owed) => owing(),
-            Some(FullCopy::Told) if plan.copied(addr) == Some(Copied::Idle) => parting(),
+            Some(FullCopy::Told) if plan.copied(addr) == Some(AfterCopy::Idle) => parting(),
             // It restarted, unseen, before it had the copy, and still has data that its master never had.
             Some(FullCopy::Told)
                 if see.is_linked_since(facts, watch.standing_since())
@@ -153,7 +153,7 @@ pub(super) fn copy_decided(plan: &Plan<'_>, addr: &Addr) -> Option<FullCopy> {
         .get(addr)
         .filter(|_| !see.manners().finds_common && *addr != see.record.master)?;
     let parts = watch.facts().is_some_and(|facts| match see.copy_state(addr) {
-        Some(FullCopy::Told) => plan.copied(addr) == Some(Copied::Idle),
+        Some(FullCopy::Told) => plan.copied(addr) == Some(AfterCopy::Idle),
         // While it was detached, another instance became the master, which may have less data.
         Some(FullCopy::Parted) if see.is_parted(addr, facts) => !see.is_ahead_of_master(facts),
         Some(FullCopy::Parted) => see.follows_recorded(addr, facts),

@@ -40,7 +40,7 @@ pub(super) type Invited = (StoredCluster, oneshot::Sender<MemberId>);
 
 /// The last answer of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum LastAnswer {
+pub(super) enum HelloAnswer {
     Fresh(FreshNode),
     Member(MemberStatus),
 }
@@ -87,7 +87,7 @@ impl<'a> Newcomer<'a> {
 
     fn decide(
         &mut self,
-        last_answers: &BTreeMap<Addr, (Time, LastAnswer)>,
+        last_answers: &BTreeMap<Addr, (Time, HelloAnswer)>,
         now: Time,
     ) -> BootstrapStep {
         let recent = last_answers.iter().filter(|(_, (at, _))| now.since(*at) < HELLO_AGE_MAX);
@@ -96,11 +96,13 @@ impl<'a> Newcomer<'a> {
         let mut fresh = vec![own.clone()];
         for (addr, (_, answer)) in recent {
             match answer {
-                LastAnswer::Member(about) => members.push(about),
-                LastAnswer::Fresh(other) if other.list == self.list && self.list.contains(addr) => {
+                HelloAnswer::Member(about) => members.push(about),
+                HelloAnswer::Fresh(other)
+                    if other.list == self.list && self.list.contains(addr) =>
+                {
                     fresh.push(Founder { addr: addr.clone(), nonce: other.nonce });
                 }
-                LastAnswer::Fresh(_) => {}
+                HelloAnswer::Fresh(_) => {}
             }
         }
         if let Some(about) = members.iter().find(|about| about.cluster.founders.contains(&own)) {
@@ -133,7 +135,7 @@ impl<'a> Newcomer<'a> {
     /// What this node waits for, if that takes long enough to be logged: a sentence.
     fn waiting_reason(
         &self,
-        last_answers: &BTreeMap<Addr, (Time, LastAnswer)>,
+        last_answers: &BTreeMap<Addr, (Time, HelloAnswer)>,
         now: Time,
     ) -> Option<String> {
         if now.since(self.began) < LOG_DELAY {
@@ -147,11 +149,11 @@ impl<'a> Newcomer<'a> {
                     Some((_, why)) => format!("{addr} does not answer ({why})"),
                     None => format!("{addr} does not answer"),
                 }),
-                Some(LastAnswer::Fresh(other)) if other.list != self.list => {
+                Some(HelloAnswer::Fresh(other)) if other.list != self.list => {
                     reasons.push(format!("{addr} has {} for its raft_cluster", format_addrs(&other.list)));
                 }
-                Some(LastAnswer::Fresh(_)) => lowest = lowest.min(addr),
-                Some(LastAnswer::Member(about)) => reasons.push(format!(
+                Some(HelloAnswer::Fresh(_)) => lowest = lowest.min(addr),
+                Some(HelloAnswer::Member(about)) => reasons.push(format!(
                     "{addr} is a member of a cluster that was founded but has not started: start {}",
                     format_addrs(about.cluster.founders.iter().map(|founder| &founder.addr))
                 )),
@@ -267,10 +269,10 @@ impl RaftBroker {
         &self,
         addr: &Addr,
         limit: Duration,
-    ) -> Result<(Addr, LastAnswer), String> {
+    ) -> Result<(Addr, HelloAnswer), String> {
         match self.call(addr, &MemberCall::Hello, limit).await? {
-            MemberAnswer::Fresh(fresh) => Ok((addr.clone(), LastAnswer::Fresh(fresh))),
-            MemberAnswer::Member(about) => Ok((addr.clone(), LastAnswer::Member(about))),
+            MemberAnswer::Fresh(fresh) => Ok((addr.clone(), HelloAnswer::Fresh(fresh))),
+            MemberAnswer::Member(about) => Ok((addr.clone(), HelloAnswer::Member(about))),
             MemberAnswer::Raft(_)
             | MemberAnswer::Joined(_)
             | MemberAnswer::Noted

@@ -11,7 +11,7 @@ use failover_core::addr::Addr;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::bootstrap::{HELLO_TIMEOUT, LastAnswer, RepeatedMessage};
+use super::bootstrap::{HELLO_TIMEOUT, HelloAnswer, RepeatedMessage};
 use super::message::MemberStatus;
 use super::store::StoredCluster;
 use super::types::{MemberId, Raft, RaftMember, format_addrs, random};
@@ -90,8 +90,8 @@ impl RaftBroker {
             .into_iter()
             .flatten()
             .filter_map(|(_, heard)| match heard {
-                LastAnswer::Member(about) => Some(about),
-                LastAnswer::Fresh(_) => None,
+                HelloAnswer::Member(about) => Some(about),
+                HelloAnswer::Fresh(_) => None,
             })
             .filter(|about| about.cluster.id != cluster.id)
             .collect();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::bootstrap::{HELLO_TIMEOUT, LastAnswer, RepeatedMessage};
+use super::bootstrap::{HELLO_TIMEOUT, HelloAnswer, RepeatedMessage};
 use super::types::format_addrs;
 use super::{RaftBroker, RunningRaft, lock};
 
@@ -26,9 +26,9 @@ impl RaftBroker {
         let configured = self.0.settings.cluster.iter().filter(|addr| *addr != self.addr());
         let asked = configured.filter(|addr| is_refused || running.members_at(addr).is_empty());
         let answers = join_all(asked.map(|addr| self.hello(addr, HELLO_TIMEOUT))).await;
-        let is_other = |answer: &LastAnswer| match answer {
-            LastAnswer::Member(about) => about.cluster.id != running.network.cluster,
-            LastAnswer::Fresh(_) => false,
+        let is_other = |answer: &HelloAnswer| match answer {
+            HelloAnswer::Member(about) => about.cluster.id != running.network.cluster,
+            HelloAnswer::Fresh(_) => false,
         };
         let others = answers.into_iter().flatten().filter(|(_, answer)| is_other(answer));
         let others: Vec<_> = others.map(|(addr, _)| addr).collect();

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use openraft::{EntryPayload, Membership};
 use sha2::{Digest, Sha256};
 
-use super::bootstrap::LastAnswer;
+use super::bootstrap::HelloAnswer;
 use super::machine::{ReplayedStore, replay};
 use super::members::ANSWER_TIMEOUT;
 use super::store::{Meta, Store};
@@ -51,7 +51,7 @@ impl RaftBroker {
     /// Whether a node answers as this member of this cluster.
     async fn is_running(&self, id: MemberId, addr: &Addr) -> bool {
         let answer = self.hello(addr, ANSWER_TIMEOUT).await;
-        let Ok((_, LastAnswer::Member(about))) = answer else { return false };
+        let Ok((_, HelloAnswer::Member(about))) = answer else { return false };
         about.id == id && self.meta().cluster.is_some_and(|own| own.id == about.cluster.id)
     }
 

@@ -11,7 +11,7 @@ fn at(ms: u64) -> Time {
 }
 
 /// The next step of one of three nodes, with store number 1 and start time 0.
-fn decide(own: u16, last_answers: &[(u16, u64, LastAnswer)], now: u64) -> BootstrapStep {
+fn decide(own: u16, last_answers: &[(u16, u64, HelloAnswer)], now: u64) -> BootstrapStep {
     let (addr_own, list) = (addr(own), [1, 2, 3].map(addr));
     let mut newcomer = Newcomer {
         majority_since: Some(at(0)),
@@ -24,14 +24,14 @@ fn decide(own: u16, last_answers: &[(u16, u64, LastAnswer)], now: u64) -> Bootst
     newcomer.decide(&last_answers, at(now))
 }
 
-fn fresh(number: u16) -> LastAnswer {
-    LastAnswer::Fresh(FreshNode { nonce: number.into(), list: [1, 2, 3].map(addr).into() })
+fn fresh(number: u16) -> HelloAnswer {
+    HelloAnswer::Fresh(FreshNode { nonce: number.into(), list: [1, 2, 3].map(addr).into() })
 }
 
-fn member(founders: &[(u16, u64)], members: &[u16]) -> LastAnswer {
+fn member(founders: &[(u16, u64)], members: &[u16]) -> HelloAnswer {
     let founders =
         founders.iter().map(|(from, nonce)| Founder { addr: addr(*from), nonce: *nonce });
-    LastAnswer::Member(MemberStatus {
+    HelloAnswer::Member(MemberStatus {
         id: 7.into(),
         cluster: StoredCluster { id: 9, list: Vec::new(), founders: founders.collect() },
         members: members.iter().map(|from| (MemberId::first(&addr(*from)), addr(*from))).collect(),
@@ -74,7 +74,7 @@ fn that_second_begins_when_the_majority_answers() {
 
 #[test]
 fn no_cluster_is_founded_while_a_node_has_another_list() {
-    let other = LastAnswer::Fresh(FreshNode { nonce: 2, list: vec![addr(1), addr(2)] });
+    let other = HelloAnswer::Fresh(FreshNode { nonce: 2, list: vec![addr(1), addr(2)] });
     assert_eq!(decide(1, &[(2, 0, other), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
 }
 
@@ -108,13 +108,13 @@ fn a_waiting_node_says_what_it_waits_for() {
     for (why, ms) in [("refused", 0), ("no route", 2900), ("timed out", 3000)] {
         newcomer.note_error(&addr(3), why.to_owned(), at(ms));
     }
-    let waits_for = |last_answers: &[(u16, LastAnswer)], now| {
+    let waits_for = |last_answers: &[(u16, HelloAnswer)], now| {
         let last_answers =
             last_answers.iter().map(|(from, answer)| (addr(*from), (at(2900), answer.clone())));
         newcomer.waiting_reason(&last_answers.collect(), at(now)).unwrap_or_default()
     };
     assert_eq!(waits_for(&[], 2999), "");
-    let other = LastAnswer::Fresh(FreshNode { nonce: 1, list: vec![addr(1), addr(2)] });
+    let other = HelloAnswer::Fresh(FreshNode { nonce: 1, list: vec![addr(1), addr(2)] });
     let why = waits_for(&[(1, other)], 3000);
     assert!(why.contains("10.0.0.1:1 has 10.0.0.1:1, 10.0.0.1:2 for its raft_cluster"), "{why}");
     assert!(why.contains("10.0.0.1:3 does not answer (no route)"), "{why}");
