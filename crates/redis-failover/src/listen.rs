@@ -5,7 +5,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::either::Either;
 
 use crate::config::ListenAddr;
+use crate::mutex::lock;
 use crate::tls::{Accepted, Certificates};
 
 /// Pause between two attempts to listen on an address that is in use.
@@ -100,7 +101,7 @@ impl ClientLimit {
                 return (arrival, Arc::clone(places));
             }
             tokio::spawn(arrival.refuse());
-            let mut warned_at = warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut warned_at = lock(warned_at);
             if warned_at.is_none_or(|at| at.elapsed() >= REFUSAL_WARNING_PAUSE) {
                 *warned_at = Some(Instant::now());
                 tracing::warn!(

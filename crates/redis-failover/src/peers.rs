@@ -20,7 +20,7 @@ pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -30,6 +30,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::clock::Clock;
+use crate::mutex::lock;
 use crate::resolve::Resolver;
 use link::{Call, Dialer};
 
@@ -173,7 +174,7 @@ impl Peers {
     }
 
     fn queue(&self, to: &Addr, lane: Lane, mut call: Call) -> Result<(), CallError> {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = lock(&self.links);
         let key = (to.clone(), lane);
         if let Some(link) = links.get(&key) {
             call = match link.try_send(call) {

@@ -9,7 +9,7 @@ mod retries;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -19,6 +19,8 @@ use tokio::time::{Instant, timeout};
 pub(crate) use self::any_address::connect_any;
 pub(crate) use self::last_answer::{LastAnswer, LastAnswers};
 use self::retries::{LookupRetries, RetryBudget};
+
+use crate::mutex::lock;
 
 /// Maximum time for the name server. A late answer is kept for the next time.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,7 +84,7 @@ impl Resolver {
     /// The addresses of a server, at least one, in the order in which they should be tried.
     pub(crate) async fn resolve(&self, addr: &Addr) -> Result<Vec<SocketAddr>, String> {
         let last = {
-            let mut all = self.lock();
+            let mut all = lock(&self.known);
             let known = all.entry(addr.clone()).or_default();
             let is_needed = known.is_stale || known.sockets.is_empty();
             let is_due = is_needed && known.retries.try_begin(Instant::now(), &self.budget);
@@ -104,7 +106,7 @@ impl Resolver {
 
     async fn retry(self, addr: Addr) -> Result<Vec<SocketAddr>, String> {
         let found = self.look_up(&addr).await;
-        if let Some(known) = self.lock().get_mut(&addr) {
+        if let Some(known) = lock(&self.known).get_mut(&addr) {
             known.error = found.clone().err();
             known.retries.end();
         }
@@ -126,7 +128,7 @@ impl Resolver {
 
     /// Tries this address first from now on, because it accepted a connection.
     pub(crate) fn prefer(&self, addr: &Addr, socket: SocketAddr) {
-        if let Some(known) = self.lock().get_mut(addr)
+        if let Some(known) = lock(&self.known).get_mut(addr)
             && let Some(at) = known.sockets.iter().position(|known| *known == socket)
         {
             known.sockets[..=at].rotate_right(1);
@@ -137,12 +139,12 @@ impl Resolver {
 
     /// The address of a name that accepted the last connection.
     pub(crate) fn last_accepted(&self, addr: &Addr) -> Option<SocketAddr> {
-        self.lock().get(addr)?.last_accepted
+        lock(&self.known).get(addr)?.last_accepted
     }
 
     /// Resolves the name again soon, because no address accepted a connection.
     pub(crate) fn mark_stale(&self, addr: &Addr) {
-        if let Some(known) = self.lock().get_mut(addr) {
+        if let Some(known) = lock(&self.known).get_mut(addr) {
             known.is_stale = true;
         }
     }
@@ -180,25 +182,21 @@ impl Resolver {
 
     /// Uses these addresses for a name from now on.
     pub(crate) fn set_answer(&self, addr: &Addr, sockets: Vec<SocketAddr>) {
-        let mut all = self.lock();
+        let mut all = lock(&self.known);
         let known = all.entry(addr.clone()).or_default();
         (known.sockets, known.is_stale) = (sockets, false);
     }
 
     /// The names whose last connection was accepted at this address.
     pub(crate) fn names_at(&self, socket: SocketAddr) -> Vec<Addr> {
-        let all = self.lock();
+        let all = lock(&self.known);
         let names = all.iter().filter(|(_, known)| known.last_accepted == Some(socket));
         names.map(|(name, _)| name.clone()).collect()
     }
 
     /// Drops the last answer for a name, which then has no address until it resolves again.
     pub(crate) fn forget(&self, addr: &Addr) {
-        self.lock().remove(addr);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<Addr, CachedName>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known).remove(addr);
     }
 }
 

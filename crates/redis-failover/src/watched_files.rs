@@ -6,12 +6,14 @@ use std::fmt;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
+
+use crate::mutex::lock;
 
 /// Maximum length of a file in bytes. The certificates of all authorities of a system are shorter.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -181,7 +183,7 @@ impl<S: Source> WatchedFiles<S> {
     }
 
     fn last(&self) -> MutexGuard<'_, LastRead<S::Made>> {
-        self.0.last.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.last)
     }
 }
 

@@ -1,7 +1,7 @@
 //! A cluster of several nodes: its members, and the state that they report.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -14,6 +14,7 @@ use super::{ClusterView, Neighbour, Timing};
 use crate::broker::{Broker, MemberView, NotChanged};
 use crate::clock::Clock;
 use crate::http_addr::HttpAddr;
+use crate::mutex::lock;
 use crate::node_calls::{Ask, MemberChange, NodeCalls, NodeStatus, Reply};
 use crate::peers::CallError;
 
@@ -227,7 +228,7 @@ impl MultiNodeCluster {
     }
 
     fn statuses(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, TimedStatus>> {
-        self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.statuses)
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::either::Either;
 
 use super::named_servers::NamedServers;
+use crate::mutex::lock;
 use crate::redis::Logins;
 use crate::tls::Tls;
 
@@ -160,7 +161,7 @@ impl ServerDialer {
 
     /// Logs a server's problem when it changes.
     fn log_problem(&self, addr: &Arc<str>, error: Option<&DialError>) {
-        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut problems = lock(&self.problems);
         let group = &self.group;
         let Some(error) = error else {
             if problems.remove(addr).is_some_and(|problem| problem.logged.is_some()) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use failover_core::addr::Addr;
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -17,6 +17,7 @@ use super::warnings::Warnings;
 use super::wire::{self, CallStatus};
 use super::{CALLS_IN_FLIGHT_MAX, CONNECT_TIMEOUT, CallError, IDLE_CLOSE, Lane, Secret};
 use crate::clock::Clock;
+use crate::mutex::lock;
 use crate::resolve::{Resolver, SOCKETS_MAX};
 
 /// A call that waits to be written.
@@ -170,10 +171,6 @@ impl Pending {
 }
 
 type SharedCalls = Mutex<Pending>;
-
-fn lock(pending: &SharedCalls) -> MutexGuard<'_, Pending> {
-    pending.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Writes calls and hands out answers until the connection ends. Calls that were written but not answered then have an
 /// unknown outcome.

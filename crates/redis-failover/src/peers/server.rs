@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -28,6 +28,7 @@ use super::{
     SERVER_IDLE_CLOSE, STRANGERS_MAX,
 };
 use crate::clock::Clock;
+use crate::mutex::lock;
 
 /// The pause after `accept` fails for lack of resources. The condition ends only when other connections are closed.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -91,7 +92,7 @@ pub(super) async fn serve<F, Fut>(
 
 impl PeerServer {
     fn strangers(&self) -> MutexGuard<'_, VecDeque<(u64, AbortHandle)>> {
-        self.strangers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.strangers)
     }
 
     /// Closes the oldest connections that are still in the handshake, until at most `left_max` remain.

@@ -1,12 +1,13 @@
 //! Limits warnings to one a minute for each node or host, because a refused node retries many times a second.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use failover_core::time::Time;
 
 use crate::clock::Clock;
+use crate::mutex::lock;
 
 /// Minimum time between two warnings about the same node or host.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
@@ -33,7 +34,7 @@ impl<K: Ord> Warnings<K> {
     }
 
     fn record_if_due(&self, about: K, now: Time) -> bool {
-        let mut said = self.last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut said = lock(&self.last_logged);
         if said.get(&about).is_some_and(|at| now.since(*at) < WARN_INTERVAL) {
             return false;
         }

@@ -5,12 +5,13 @@
 //! passwords in the configuration, which can be read again.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use secrecy::{ExposeSecret, SecretString};
 
 use crate::config::{Credentials, read_password};
+use crate::mutex::lock;
 use crate::tls::{Tls, TlsSession};
 
 /// Maximum time to read the file. If the disk hangs, the server must still be monitored.
@@ -172,7 +173,7 @@ impl Passwords {
     }
 
     fn known(&self) -> MutexGuard<'_, RecentPasswords> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 }
 

@@ -4,9 +4,11 @@
 //! is known with the first answer, before the core can take one server for the other.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use failover_core::addr::Addr;
+
+use crate::mutex::lock;
 
 /// The instances whose servers have announced the name by which they were reached.
 #[derive(Debug, Default)]
@@ -15,7 +17,7 @@ pub(crate) struct OwnNames(Mutex<BTreeSet<Addr>>);
 impl OwnNames {
     /// Notes the host that the server behind `addr` announces. Returns the instance that it is instead, if any.
     pub(super) fn identify(&self, addr: &Addr, announced: &str) -> Option<Addr> {
-        let mut names = self.lock();
+        let mut names = lock(&self.0);
         match Addr::new(announced, addr.port()) {
             Ok(own) if own == *addr => names.insert(own),
             Ok(own) if names.contains(addr) && names.contains(&own) => return Some(own),
@@ -27,11 +29,7 @@ impl OwnNames {
 
     /// Forgets an instance that is no longer monitored.
     pub(super) fn remove(&self, addr: &Addr) {
-        self.lock().remove(addr);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<Addr>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).remove(addr);
     }
 }
 

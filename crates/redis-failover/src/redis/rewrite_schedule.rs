@@ -4,10 +4,12 @@
 //! each other and with the log of the nodes. Groups without a master would then wait for the files of those that
 //! already have one.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+use crate::mutex::lock;
 
 /// Minimum time between the `CONFIG REWRITE` commands of two servers.
 const GAP: Duration = Duration::from_millis(5);
@@ -25,7 +27,7 @@ pub(crate) struct RewriteSchedule {
 impl RewriteSchedule {
     /// Reserves the next time, and returns it; `None` if the server may save now.
     pub(super) fn reserve(&self, now: Instant) -> Option<Instant> {
-        let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free_at = lock(&self.free_at);
         let taken = free_at.filter(|free_at| *free_at > now);
         let turn = taken.map_or(now, |free_at| free_at.max(now + DELAY_MIN));
         *free_at = Some(turn + GAP);

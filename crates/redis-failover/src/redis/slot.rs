@@ -4,13 +4,14 @@
 //! instances, waking a task costs more than the probe.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use failover_core::event::ProbeSeq;
 
 use super::connection::ServerConnection;
 use super::order::Order;
+use crate::mutex::lock;
 
 #[derive(Debug, Default)]
 pub(super) struct Slot(Mutex<SlotContent>);
@@ -48,30 +49,26 @@ pub(super) struct TaskWork {
 }
 
 impl Slot {
-    fn lock(&self) -> MutexGuard<'_, SlotContent> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes the connection for the loop, unless the task has work. Without it the task would open a second one.
     pub(super) fn borrow_connection(&self) -> Option<ServerConnection> {
-        let mut shared = self.lock();
+        let mut shared = lock(&self.0);
         let is_idle = shared.probe.is_none() && shared.orders.is_empty();
         shared.idle_connection.take_if(|_| is_idle)
     }
 
     /// Takes the connection for the task.
     pub(super) fn take_back(&self) -> Option<ServerConnection> {
-        self.lock().idle_connection.take()
+        lock(&self.0).idle_connection.take()
     }
 
     /// Returns the connection. Call this before giving the task work.
     pub(super) fn give_back(&self, connection: ServerConnection) {
-        self.lock().idle_connection = Some(connection);
+        lock(&self.0).idle_connection = Some(connection);
     }
 
     /// Requests a probe. Replaces a probe that was not sent yet.
     pub(super) fn request_probe(&self, seq: ProbeSeq, fresh: bool, backlog: Backlog) {
-        let mut shared = self.lock();
+        let mut shared = lock(&self.0);
         let fresh = fresh || shared.probe.is_some_and(|(_, fresh)| fresh);
         shared.probe = Some((seq, fresh));
         shared.counted = Some(backlog).filter(|_| !shared.is_busy);
@@ -80,13 +77,13 @@ impl Slot {
 
     /// The task runs, and is busy until it finds no more work here.
     pub(super) fn note_busy(&self) {
-        let mut shared = self.lock();
+        let mut shared = lock(&self.0);
         (shared.is_busy, shared.counted) = (true, None);
     }
 
     /// Queues a command that changes the instance.
     pub(super) fn order(&self, order: Order) {
-        let mut shared = self.lock();
+        let mut shared = lock(&self.0);
         shared.orders.push_back(order);
         shared.wake();
     }
@@ -97,7 +94,7 @@ impl Slot {
         cx: &Context<'_>,
         main: &mut Option<ServerConnection>,
     ) -> Poll<TaskWork> {
-        let mut shared = self.lock();
+        let mut shared = lock(&self.0);
         let wanted = TaskWork { probe: shared.probe.take(), order: shared.orders.pop_front() };
         if wanted.probe.is_some() || wanted.order.is_some() {
             return Poll::Ready(wanted);

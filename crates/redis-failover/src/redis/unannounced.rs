@@ -3,9 +3,11 @@
 //! No decision depends on this setting, so the core does not get it.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use failover_core::addr::Addr;
+
+use crate::mutex::lock;
 
 /// The servers that last reported this setting. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +24,7 @@ pub(super) struct Announcement {
 
 impl Unannounced {
     fn addrs(&self) -> MutexGuard<'_, BTreeSet<Addr>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(crate) fn contains(&self, addr: &Addr) -> bool {

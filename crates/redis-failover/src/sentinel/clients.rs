@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use failover_core::time::Time;
 use tokio::sync::Notify;
 
 use super::reply::Proto;
+use crate::mutex::lock;
 
 /// All open connections.
 #[derive(Debug, Default)]
@@ -62,7 +63,7 @@ impl Clients {
         local_addr: SocketAddr,
         now: Time,
     ) -> Registration {
-        let mut all = self.lock();
+        let mut all = lock(&self.all);
         all.last_id += 1;
         let details = ClientDetails {
             name: String::new(),
@@ -88,26 +89,22 @@ impl Clients {
 
     /// All connections, the oldest first.
     pub(super) fn all(&self) -> Vec<Arc<SentinelClient>> {
-        self.lock().clients.values().cloned().collect()
+        lock(&self.all).clients.values().cloned().collect()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.lock().clients.len()
+        lock(&self.all).clients.len()
     }
 
     /// The number of connections since the start.
     pub(super) fn total_accepted(&self) -> i64 {
-        self.lock().last_id
-    }
-
-    fn lock(&self) -> MutexGuard<'_, OpenConnections> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.all).last_id
     }
 }
 
 impl SentinelClient {
     pub(super) fn details(&self) -> MutexGuard<'_, ClientDetails> {
-        self.details.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.details)
     }
 
     pub(super) fn is_subscribed(&self) -> bool {
@@ -140,6 +137,6 @@ impl SentinelClient {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.clients.lock().clients.remove(&self.client.id);
+        lock(&self.clients.all).clients.remove(&self.client.id);
     }
 }

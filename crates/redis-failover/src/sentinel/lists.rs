@@ -5,7 +5,7 @@
 //! encoded answer. Only groups that changed are encoded again, by one thread at a time.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 use failover_core::view::GroupView;
@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use super::SentinelState;
 use super::maps::{self, SharedFields};
 use super::reply::{ClientReply, Proto, put_array_head};
+use crate::mutex::lock;
 
 /// The newest answer to `SENTINEL MASTERS` for each version of the protocol.
 #[derive(Debug)]
@@ -39,11 +40,11 @@ impl Default for Lists {
 
 impl Lists {
     fn newest(&self, proto: Proto) -> Arc<EncodedList> {
-        Arc::clone(&self.slot(proto).lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&lock(self.slot(proto)))
     }
 
     fn keep(&self, proto: Proto, kept: Arc<EncodedList>) {
-        *self.slot(proto).lock().unwrap_or_else(PoisonError::into_inner) = kept;
+        *lock(self.slot(proto)) = kept;
     }
 
     fn slot(&self, proto: Proto) -> &Mutex<Arc<EncodedList>> {

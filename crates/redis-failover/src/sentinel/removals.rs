@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use failover_core::event::{Answer, Request};
@@ -15,6 +15,7 @@ use failover_core::view::GroupView;
 use tokio::time::{Instant, sleep};
 
 use super::{ANSWER_TIMEOUT, SentinelState};
+use crate::mutex::lock;
 
 /// Time in which a removed group can be added again and keeps its history.
 const GRACE: Duration = Duration::from_secs(5);
@@ -120,7 +121,7 @@ impl Removals {
     }
 
     fn recent(&self) -> MutexGuard<'_, RecentChanges> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.recent)
     }
 }
 

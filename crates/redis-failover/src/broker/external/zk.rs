@@ -8,7 +8,7 @@
 mod relay;
 mod watch;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -22,6 +22,7 @@ pub(super) use self::watch::ZkWatch;
 use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Candidacy, Expect, NotWritten, Op};
 use super::{OwnNode, ZkPlace};
+use crate::mutex::lock;
 
 /// How often this node tries to replace an entry with its own name.
 const REGISTER_ATTEMPTS_MAX: usize = 5;
@@ -301,7 +302,7 @@ impl ZkSession {
     }
 
     fn own(&self) -> std::sync::MutexGuard<'_, Vec<String>> {
-        self.own.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.own)
     }
 
     fn error_message(&self, what: &str, error: &Error) -> String {

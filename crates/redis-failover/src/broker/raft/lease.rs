@@ -6,7 +6,7 @@
 //! leader for ever.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use failover_core::node::Token;
@@ -14,6 +14,7 @@ use failover_core::time::Time;
 use openraft::Membership;
 
 use super::types::{MemberId, RaftMember};
+use crate::mutex::lock;
 
 /// The lease is one eighth shorter than the election time-out, because the clocks of two hosts differ.
 const DRIFT_DIVISOR: u32 = 8;
@@ -123,7 +124,7 @@ impl Lease {
     }
 
     fn state(&self) -> MutexGuard<'_, LeaseState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

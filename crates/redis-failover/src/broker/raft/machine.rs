@@ -4,7 +4,7 @@
 //! record instead, and then the later changes.
 
 use std::io::Cursor;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use failover_core::event::Event;
 use failover_core::record::Record;
@@ -18,6 +18,7 @@ use super::types::{
     LogEntry, LogId, MemberId, ProcessRun, Proposal, RaftMember, SnapshotMeta, StorageError,
     StoredMembership, Types,
 };
+use crate::mutex::lock;
 
 /// The state machine as openraft uses it.
 pub(crate) struct Machine {
@@ -134,7 +135,7 @@ impl Applied {
 
 impl SharedMachine {
     fn state(&self) -> MutexGuard<'_, MachineState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

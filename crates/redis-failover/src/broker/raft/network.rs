@@ -8,7 +8,7 @@ mod link;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use failover_core::time::Time;
@@ -22,6 +22,7 @@ use super::message::{RaftCall, RaftReply, Rpc};
 use super::store::Written;
 use super::types::{LogId, MemberId, Raft};
 use crate::clock::Clock;
+use crate::mutex::lock;
 use crate::peers::Peers;
 
 /// How often refused messages are logged. Each member may refuse many in a second.
@@ -50,27 +51,27 @@ const CONTACTS_MAX: usize = 256;
 impl Contacts {
     /// The time of the last contact with a member.
     pub(crate) fn last(&self, member: MemberId) -> Option<Time> {
-        self.lock().members.get(&member).copied()
+        lock(&self.0).members.get(&member).copied()
     }
 
     /// The time of the last contact with this member in its role as leader.
     pub(crate) fn last_as_leader(&self, leader: MemberId) -> Option<Time> {
-        self.lock().leader.filter(|(heard, _)| *heard == leader).map(|(_, at)| at)
+        lock(&self.0).leader.filter(|(heard, _)| *heard == leader).map(|(_, at)| at)
     }
 
     /// When this node last knew that it was up to date: a leader confirmed it, or a majority acknowledged this node as
     /// leader.
     pub(crate) fn last_leader_contact(&self) -> Option<Time> {
-        self.lock().leader.map(|(_, at)| at)
+        lock(&self.0).leader.map(|(_, at)| at)
     }
 
     /// Why another member last refused a message of this one, and when.
     pub(crate) fn last_refusal(&self) -> Option<(String, Time)> {
-        self.lock().refused.clone()
+        lock(&self.0).refused.clone()
     }
 
     fn record_refusal(&self, why: &str, at: Time) {
-        let mut heard = self.lock();
+        let mut heard = lock(&self.0);
         let before = heard.refused.replace((why.to_owned(), at));
         if before.is_none_or(|(_, last)| at.since(last) >= REFUSAL_LOG_INTERVAL) {
             heard.refusal_due_at = at + REFUSAL_LOG_DELAY;
@@ -81,7 +82,7 @@ impl Contacts {
     }
 
     fn record_contact(&self, member: MemberId, at: Time) {
-        let mut heard = self.lock();
+        let mut heard = lock(&self.0);
         if heard.members.len() < CONTACTS_MAX || heard.members.contains_key(&member) {
             heard.members.insert(member, at);
         }
@@ -89,11 +90,7 @@ impl Contacts {
 
     /// Records that this leader sent a message, or was acknowledged by a majority.
     pub(crate) fn record_leader_contact(&self, leader: MemberId, at: Time) {
-        self.lock().leader = Some((leader, at));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LastContacts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).leader = Some((leader, at));
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use failover_core::event::{Event, ProposalId};
@@ -15,6 +15,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
 use super::types::{Batch, Changes, ProcessRun, Proposal, Raft};
+use crate::mutex::lock;
 
 /// Maximum number of proposals that wait for an entry.
 const WAITING_MAX: usize = 4096;
@@ -59,7 +60,7 @@ impl OpenProposals {
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<u64, ProposalId>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 }
 

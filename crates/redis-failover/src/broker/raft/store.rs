@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::ops::RangeBounds;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use failover_core::addr::Addr;
 use openraft::storage::{LogFlushed, RaftLogStorage};
@@ -28,6 +28,7 @@ use writer::{DiskWriter, JOBS_MAX, OnWritten, WriteJob, Writes};
 use super::types::{
     LogEntry, LogId, MemberId, Membership, SnapshotMeta, StorageError, Types, Vote,
 };
+use crate::mutex::lock;
 
 /// Maximum total size in bytes of entries that are sent to a follower at once, unless one entry alone is larger.
 const SENT_BYTES_MAX: usize = 1 << 20;
@@ -315,7 +316,7 @@ impl Store {
     }
 
     fn mirror(&self) -> MutexGuard<'_, CachedContent> {
-        self.mirror.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.mirror)
     }
 
     fn append_to_cache(

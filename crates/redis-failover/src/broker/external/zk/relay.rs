@@ -9,7 +9,7 @@
 //! the first one is done in advance, and a late one is used for the client's next attempt.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -20,6 +20,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
 use super::super::dial;
+use crate::mutex::lock;
 use crate::resolve::LastAnswers;
 use crate::tls::{Outgoing, OutgoingStream};
 
@@ -86,10 +87,6 @@ impl TlsRelay {
     pub(super) fn problem(&self) -> Option<String> {
         lock(&self.state).problem.clone()
     }
-}
-
-fn lock(state: &Mutex<RelayState>) -> MutexGuard<'_, RelayState> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The connection settings for one server.
