@@ -313,7 +313,11 @@ fn an_unknown_outcome_is_never_reported_as_a_failure() {
         let ended = ends(&nodes, &["switchover", "shop", "--yes"], code);
         assert!(ended.stderr.contains(words), "{words}: {}", ended.stderr);
         assert!(asked.join().expect("it answered").starts_with("POST "));
-        assert!(other.accept().is_err(), "{words}: another node was asked");
+        // On a busy machine the other node is asked for a sign of life, too.
+        for stream in other.incoming().map_while(Result::ok) {
+            let request = std::io::read_to_string(stream).expect("the command has ended");
+            assert!(!request.starts_with("POST "), "{words}: another node got the change");
+        }
     }
     // A node that certainly did nothing names the leader, which is asked next.
     let (leader, asked) = pretend(http("200 OK", &replaced("done")));
