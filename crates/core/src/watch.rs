@@ -121,7 +121,7 @@ impl Watch {
             Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
             Probed::Replied { health, facts, socket } => {
                 if let Some(socket) = &socket {
-                    self.resolution.answered(socket, self.last_reply);
+                    self.resolution.answered(socket, self.last_reply, self.doubted_at);
                 }
                 self.replied(now, asked_at, health, facts, policy)
             }

@@ -192,9 +192,14 @@ pub(crate) fn twins(
         if let Some(other) = seen.insert(run_id, addr).filter(|other| !stay_apart(other, addr)) {
             let master = watches.facts(&entry.master);
             let has_moved = master.is_some_and(|master| entry.has_moved(master, other, addr));
+            // A name finds the server again after a restart at another address.
+            let is_its_name = watch.socket() == Some(other) && *other != entry.master;
             // Keep the master's address, because clients are given it.
-            let (stays, goes) =
-                if *addr == entry.master || has_moved { (addr, other) } else { (other, addr) };
+            let (stays, goes) = if *addr == entry.master || has_moved || is_its_name {
+                (addr, other)
+            } else {
+                (other, addr)
+            };
             return Some((stays.clone(), goes.clone()));
         }
     }

@@ -81,15 +81,32 @@ impl See<'_> {
     }
 
     /// Two instances are one server: `goes` becomes another name of `stays`. If one of them is a name that led to another server
-    /// before, that one stays an instance.
+    /// before, that one stays an instance. A name whose server has only changed its address always stays.
     pub(crate) fn join(&self, entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
         for (name, other) in [(goes, stays), (stays, goes)] {
-            if let Some(server) = self.former_server(entry, name, other) {
-                entry.split_name(name, &server);
-                return;
+            let Some(before) = self.former_server(entry, name, other) else { continue };
+            if self.has_restarted_at(name, other) {
+                merge_instances(entry, name, other);
+                return entry.move_name(name, Some(&before), other);
             }
+            return entry.split_name(name, &before);
         }
         merge_instances(entry, stays, goes);
+    }
+
+    /// Whether `ip` is the server of a name itself, which its master listed before the name led there. The two never answered
+    /// at the same time, and a name that means the current master would not be moved to a replica.
+    fn has_restarted_at(&self, name: &Addr, ip: &Addr) -> bool {
+        let Some((watch, there)) = self.watches.get(name).zip(self.watches.get(ip)) else {
+            return false;
+        };
+        let has_been_master = *ip == self.record.master
+            || watch.is_master()
+            || self.record.instances.get(ip).is_some_and(|known| known.was_master);
+        let has_run_beside = watch.former_address().is_some_and(|left| {
+            there.process_since() <= left.certain_at || there.previous_position().is_some()
+        });
+        ip.socket().is_some() && !has_been_master && !has_run_beside
     }
 
     /// The address of the server that a name meant before it led to `other`. The master is taken for another one only if both

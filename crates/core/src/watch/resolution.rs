@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::addr::Addr;
+use crate::limits::NAME_OUTDATED_MAX;
 use crate::time::Time;
 use crate::watch::Watch;
 
@@ -10,6 +11,8 @@ use crate::watch::Watch;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resolution {
     at: Option<Arc<Addr>>,
+    /// The last answer from there before the process may have been replaced.
+    interrupted_at: Option<Time>,
     former: Option<Box<FormerAddress>>,
 }
 
@@ -19,16 +22,20 @@ pub(crate) struct FormerAddress {
     pub(crate) addr: Addr,
     /// When a server answered there last.
     pub(crate) at: Time,
+    /// When that was certainly the server of the name, and not one that had been given its address.
+    pub(crate) certain_at: Time,
 }
 
 impl Resolution {
-    /// Records an answer from `socket`. `before` is the time of the previous answer.
-    pub(super) fn answered(&mut self, socket: &Arc<Addr>, before: Option<Time>) {
+    /// Records an answer from `socket`. `before` is the time of the previous answer; see also [`Watch::doubted_at`].
+    pub(super) fn answered(&mut self, socket: &Arc<Addr>, before: Option<Time>, doubted_at: Time) {
         if self.at.as_ref() == Some(socket) {
-            return;
-        }
-        if let Some((addr, at)) = self.at.replace(Arc::clone(socket)).zip(before) {
-            self.former = Some(Box::new(FormerAddress { addr: Addr::clone(&addr), at }));
+            self.interrupted_at = before.filter(|at| *at < doubted_at).or(self.interrupted_at);
+        } else if let Some((addr, at)) = self.at.replace(Arc::clone(socket)).zip(before) {
+            let is_recent = |then: &Time| at.since(*then) < NAME_OUTDATED_MAX;
+            let certain_at = self.interrupted_at.take().filter(is_recent).unwrap_or(at);
+            self.former =
+                Some(Box::new(FormerAddress { addr: Addr::clone(&addr), at, certain_at }));
         }
     }
 }

@@ -122,3 +122,77 @@ fn a_chain_through_a_host_name_that_nobody_knows_is_reported() {
     let why = view.diagnosis.not_acting_because.unwrap_or_default();
     assert!(why.contains("a chain of replicas is reported"), "{why}");
 }
+
+/// From now on the replicas of `10.0.0.1` run at these addresses, by which the master lists them.
+fn run_replicas_at(desk: &mut Desk, ips: &[Addr]) {
+    desk.servers = ips.iter().map(|ip| (ip.clone(), replica_of_name("10.0.0.1"))).collect();
+    desk.servers.insert(on_host("10.0.0.1"), Role::Master { replicas: ips.to_vec() });
+}
+
+#[test]
+fn a_named_replica_stays_one_instance_if_its_new_address_is_listed_before_its_name_leads_there() {
+    for (has_node_restarted, loses) in [(false, None), (true, None), (false, Some("leads to"))] {
+        let [master, name] = ["10.0.0.1", "b"].map(on_host);
+        let group = GroupName::from(&master);
+        let mut desk = Desk::new(&[]);
+        let spec = GroupSpec { name: None, master: master.clone(), replicas: vec![name.clone()] };
+        desk.ask(Request::Add(vec![spec]));
+        for ip in ["10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.2"].map(on_host) {
+            if has_node_restarted {
+                let record = desk.fleet.record().clone();
+                desk = Desk::new(&[]);
+                desk.handle(Event::Restored(record));
+            }
+            run_replicas_at(&mut desk, std::slice::from_ref(&ip));
+            desk.pass(3000);
+            desk.sockets.insert(name.clone(), ip.clone());
+            desk.loses = loses;
+            desk.pass(3000);
+            let entry = desk.fleet.record().entry(&group).expect("it stays");
+            let case = format!("{ip}, {has_node_restarted}, {loses:?}");
+            assert_eq!(Vec::from_iter(entry.instances.keys()), [&master, &name], "{case}");
+            assert_eq!(entry.instances[&name].aliases, [ip].into(), "{case}");
+        }
+    }
+}
+
+/// Only the name would find the server after a restart at another address.
+#[test]
+fn a_replica_keeps_its_name_whether_that_or_its_address_answers_first() {
+    for name in ["a", "b", "c", "d", "e", "f"].map(on_host) {
+        let [master, ip] = ["10.0.0.1", "10.0.0.2"].map(on_host);
+        let mut desk = Desk::new(&[]);
+        run_replicas_at(&mut desk, std::slice::from_ref(&ip));
+        desk.sockets.insert(name.clone(), ip);
+        let spec = GroupSpec { name: None, master: master.clone(), replicas: vec![name.clone()] };
+        desk.ask(Request::Add(vec![spec]));
+        desk.pass(3000);
+        let entry = desk.fleet.record().entry(&GroupName::from(&master)).expect("it stays");
+        assert_eq!(Vec::from_iter(entry.instances.keys()), [&master, &name]);
+    }
+}
+
+#[test]
+fn named_replicas_keep_their_names_if_one_gets_the_address_of_the_other() {
+    for order in [[0, 1], [1, 0]] {
+        let (master, names) = (on_host("10.0.0.1"), ["b", "c"].map(on_host));
+        let mut desk = Desk::new(&[]);
+        let spec = GroupSpec { name: None, master: master.clone(), replicas: names.to_vec() };
+        desk.ask(Request::Add(vec![spec]));
+        for (life, hosts) in [[2, 3], [3, 4], [5, 3], [3, 5]].into_iter().enumerate() {
+            let ips = hosts.map(|host| on_host(&format!("10.0.0.{host}")));
+            run_replicas_at(&mut desk, &[]);
+            desk.pass(3000);
+            run_replicas_at(&mut desk, &ips);
+            desk.run_ids.extend(ips.iter().map(|ip| (ip.clone(), format!("{ip} {life}"))));
+            desk.pass(3000);
+            for at in order {
+                desk.sockets.insert(names[at].clone(), ips[at].clone());
+                desk.pass(3000);
+            }
+            let entry = desk.fleet.record().entry(&GroupName::from(&master)).expect("it stays");
+            let instances = Vec::from_iter(entry.instances.keys());
+            assert_eq!(instances, [&master, &names[0], &names[1]], "{order:?}, {ips:?}");
+        }
+    }
+}
