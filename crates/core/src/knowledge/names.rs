@@ -103,8 +103,9 @@ impl See<'_> {
         let has_been_master = *ip == self.record.master
             || watch.is_master()
             || self.record.instances.get(ip).is_some_and(|known| known.was_master);
-        let has_run_beside = watch.former_address().is_some_and(|left| {
-            there.process_since() <= left.certain_at || there.previous_position().is_some()
+        let left = watch.former_address().filter(|left| !left.may_be_reused);
+        let has_run_beside = left.is_some_and(|left| {
+            there.process_since() <= left.at || there.previous_position().is_some()
         });
         ip.socket().is_some() && !has_been_master && !has_run_beside
     }

@@ -36,8 +36,12 @@ impl See<'_> {
     pub(crate) fn not_ours_because(&self, addr: &Addr) -> Option<String> {
         let watch = self.watches.get(addr).filter(|_| *addr != self.record.master)?;
         let (known, facts) = (self.record.instances.get(addr)?, watch.facts()?);
-        // This process followed the recorded master before. Its current role was therefore set by hand.
-        if self.members.followed(addr).is_some() || self.is_the_master_itself(addr) {
+        // This process followed the recorded master before. Its current role was therefore set by hand, unless it had come
+        // by an outdated name of another group's master.
+        let was_misled = |of| self.is_foreign(of) && facts.follows() == Some(of);
+        if self.members.followed(addr).is_some_and(|of| !was_misled(of))
+            || self.is_the_master_itself(addr)
+        {
             return None;
         }
         let master = &self.record.master;

@@ -22,8 +22,8 @@ pub(crate) struct FormerAddress {
     pub(crate) addr: Addr,
     /// When a server answered there last.
     pub(crate) at: Time,
-    /// When that was certainly the server of the name, and not one that had been given its address.
-    pub(crate) certain_at: Time,
+    /// That server may have been another one, which had been given the address while the name was outdated.
+    pub(crate) may_be_reused: bool,
 }
 
 impl Resolution {
@@ -32,10 +32,10 @@ impl Resolution {
         if self.at.as_ref() == Some(socket) {
             self.interrupted_at = before.filter(|at| *at < doubted_at).or(self.interrupted_at);
         } else if let Some((addr, at)) = self.at.replace(Arc::clone(socket)).zip(before) {
-            let is_recent = |then: &Time| at.since(*then) < NAME_OUTDATED_MAX;
-            let certain_at = self.interrupted_at.take().filter(is_recent).unwrap_or(at);
+            let may_be_reused =
+                self.interrupted_at.take().is_some_and(|then| at.since(then) < NAME_OUTDATED_MAX);
             self.former =
-                Some(Box::new(FormerAddress { addr: Addr::clone(&addr), at, certain_at }));
+                Some(Box::new(FormerAddress { addr: Addr::clone(&addr), at, may_be_reused }));
         }
     }
 }

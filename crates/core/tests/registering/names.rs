@@ -186,6 +186,11 @@ fn named_replicas_keep_their_names_if_one_gets_the_address_of_the_other() {
             run_replicas_at(&mut desk, &ips);
             desk.run_ids.extend(ips.iter().map(|ip| (ip.clone(), format!("{ip} {life}"))));
             desk.pass(3000);
+            // The connection to the wrong server may end, too.
+            for addr in names.clone() {
+                desk.handle(Event::Ended { addr });
+            }
+            desk.pass(3000);
             for at in order {
                 desk.sockets.insert(names[at].clone(), ips[at].clone());
                 desk.pass(3000);
@@ -195,4 +200,27 @@ fn named_replicas_keep_their_names_if_one_gets_the_address_of_the_other() {
             assert_eq!(instances, [&master, &names[0], &names[1]], "{order:?}, {ips:?}");
         }
     }
+}
+
+/// Both groups would point it at their masters in turn.
+#[test]
+fn a_replica_that_came_by_the_outdated_name_of_another_groups_master_is_not_taken_back() {
+    let mut desk = Desk::new(&[]);
+    desk.register_name("a", "10.0.0.1");
+    desk.register_name("b", "10.0.0.2");
+    let replica = on_host("10.0.0.3");
+    desk.servers.insert(replica.clone(), replica_of_name("a"));
+    for (feeding, other) in [("b", "a"), ("a", "b")] {
+        desk.servers.insert(on_host(feeding), Role::Master { replicas: vec![replica.clone()] });
+        desk.servers.insert(on_host(other), master_of(&[]));
+        desk.histories.insert(replica.clone(), feeding);
+        // It may be told to connect again, until the name is known to mean another master.
+        desk.commanded = Some(Vec::new());
+        desk.pass(9000);
+    }
+    desk.commanded = None;
+    desk.pass(60_000);
+    let view = desk.fleet.view(desk.now, &GroupName::from(&on_host("b"))).expect("it stays");
+    let why = view.diagnosis.not_acting_because.unwrap_or_default();
+    assert!(why.contains("has the data of the group a:1"), "{why}");
 }
