@@ -36,7 +36,7 @@ impl Repeats {
     /// Whether to log a notice, with the number of similar ones that were left out before.
     pub(super) fn note(&mut self, notice: &Notice) -> Option<u64> {
         if notice.what == What::GroupRemoved {
-            self.unhealthy.remove(&notice.group);
+            self.forget(&notice.group);
         }
         if !is_repeated(&notice.what) {
             return Some(0);
@@ -60,6 +60,14 @@ impl Repeats {
             self.unhealthy.insert(notice.group.clone());
         }
         Some(std::mem::take(&mut said.left_out))
+    }
+
+    fn forget(&mut self, group: &GroupName) {
+        self.unhealthy.remove(group);
+        let keys = self.logged.range((group.clone(), String::new())..).map(|(key, _)| key);
+        for key in Vec::from_iter(keys.take_while(|(name, _)| name == group).cloned()) {
+            self.logged.remove(&key);
+        }
     }
 }
 
@@ -102,5 +110,11 @@ mod tests {
         let later = day + REPEAT_INTERVAL.as_secs() * 5;
         let said = (0..6).filter(|_| repeats.note(&notice(later, down(1))).is_some());
         assert_eq!(said.count(), 5, "after a quiet time it is news again");
+        repeats.note(&notice(later, What::GroupRemoved));
+        assert_eq!(
+            repeats.note(&notice(later, down(1))),
+            Some(0),
+            "so is a new group of that name"
+        );
     }
 }
