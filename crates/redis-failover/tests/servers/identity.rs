@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use common::daemon::Launch;
 use common::netns::{Host, Network};
-use common::scenario::{guard, holds_for, on_each_kind, wait_for_failover};
+use common::scenario::{guard, holds_for, on_each_kind, wait_for_failover, wait_until_guarded};
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind};
+use serde_json::json;
 
 /// Longer than the delay of an uncertain repair, and than a full sync.
 const LONG: Duration = Duration::from_secs(5);
@@ -101,6 +102,29 @@ fn an_old_master_whose_name_was_moved_to_the_new_one_is_brought_back() {
     group.replicas[0].restart();
     in_step(group.master.addr());
     group.replicas[0].wait_for_link(&group.master);
+}
+
+#[test]
+fn a_named_replica_is_followed_from_host_to_host() {
+    let Some(network) = Network::start(5) else { return };
+    let (here, hosts) = network.hosts().split_first().expect("five hosts");
+    let start = |host| Server::start(ServerKind::Redis, &Options::new().on(host).at(PORT));
+    let (master, name) = (start(here), format!("replica:{PORT}"));
+    here.give_names(&[]);
+    let daemon = guard_on(here, "");
+    let group = json!({ "master": master.addr(), "replicas": [name] });
+    assert_eq!(daemon.put("/v1/groups/g", &group.to_string()).error_code(), None);
+    for host in hosts {
+        let replica = start(host);
+        replica.replica_of(&master);
+        // The master lists the address before the name leads there.
+        wait_until_guarded(&daemon, "g", &[replica.addr()]);
+        here.let_name_mean("replica", host);
+        daemon.wait_for("g", PATIENCE, |view| {
+            let is_up = common::daemon::instance(view, &name).is_some_and(|it| it["state"] == "up");
+            is_up && view["instances"].as_array().is_some_and(|all| all.len() == 2)
+        });
+    }
 }
 
 #[test]
