@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use crate::common::child::kill9_together;
-use crate::common::now;
 use crate::common::writer::{Outcome, Write};
+use crate::common::{Group, Network, Options, now};
 use crate::monitor::{Stage, both};
 use crate::perfect;
 use crate::scenario::{Bench, RECOVERY_LIMIT, count, ms};
@@ -145,6 +145,30 @@ pub(crate) fn hang(bench: &Bench) -> Vec<Row> {
             Target::MedianAtMost(3.0),
         ),
         row("SIGSTOP, promotions", "count", |c| c.promotions, Target::Always(1.0)),
+    ]
+}
+
+/// The master's host is gone, and no connection ends. There are no rows without network namespaces.
+pub(crate) fn host(bench: &Bench) -> Vec<Row> {
+    if Network::start(0).is_none() {
+        return Vec::new();
+    }
+    let costs = both(bench, (10, 7), |who, run| {
+        let network = Network::start(3).expect("network namespaces are available");
+        let on: Vec<Options> = network.hosts().iter().map(|host| Options::new().on(host)).collect();
+        let group = Group::start_each(bench.kind, &on[0], &on[1..]);
+        let mut stage = Stage::with_group(bench, who, group, run);
+        let fault_at = now();
+        network.unplug(network.host(0));
+        let cost = Cost::of(&mut stage, fault_at, &[0, 1, 2]);
+        stage.progress("lost host", run, cost.gap);
+        cost
+    });
+    let row = |name, unit, figure, target| row(bench, name, unit, &costs, figure, target);
+    vec![
+        row("lost host, write gap", "ms", |c| c.gap, Target::None),
+        row("lost host, the first node tells", "ms", |c| c.told, Target::None),
+        row("lost host, promotions", "count", |c| c.promotions, Target::Always(1.0)),
     ]
 }
 

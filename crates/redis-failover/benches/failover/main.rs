@@ -2,7 +2,7 @@
 //!
 //! Prints one table, and writes `target/bench.json` in the workspace. Names on the command line
 //! select scenarios. These are compared with Sentinel:
-//! `kill9 hang shutdown leader switchover return hundred idle large`. The others are
+//! `kill9 hang host shutdown leader switchover return hundred idle large`. The others are
 //! `single flicker busy obstacles flood front emptied fencing together overload` and
 //! `fleets commit tls stores takeover`. Environment variables:
 //!
@@ -54,9 +54,10 @@ use table::Row;
 /// A name on the command line and what it runs.
 type Scenario = (&'static str, fn(&Bench) -> Vec<Row>);
 
-const SCENARIOS: [Scenario; 24] = [
+const SCENARIOS: [Scenario; 25] = [
     ("kill9", faults::kill9),
     ("hang", faults::hang),
+    ("host", faults::host),
     ("shutdown", faults::shutdown),
     ("leader", faults::leader),
     ("switchover", switchover::switchover),

@@ -117,7 +117,11 @@ pub(crate) struct Stage {
 
 impl Stage {
     pub(crate) fn set(bench: &Bench, who: Who, run: usize) -> Self {
-        let groups = [Group::start(bench.kind, 2)];
+        Self::with_group(bench, who, Group::start(bench.kind, 2), run)
+    }
+
+    pub(crate) fn with_group(bench: &Bench, who: Who, group: Group, run: usize) -> Self {
+        let groups = [group];
         let monitor = Monitor::start(bench, who, &groups);
         Self::of(who, monitor, groups, run)
     }

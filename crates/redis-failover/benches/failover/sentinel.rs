@@ -93,6 +93,8 @@ impl Sentinel {
             port.number(),
             dir.path().display()
         );
+        // A server on another host sees another address.
+        text += "sentinel announce-ip 127.0.0.1\n";
         for group in groups {
             let (name, ip, port) = (group.master.addr(), group.master.ip(), group.master.port());
             text += &format!("sentinel monitor {name} {ip} {port} {QUORUM}\n");

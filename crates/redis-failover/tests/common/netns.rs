@@ -146,6 +146,11 @@ impl Network {
         self.rule("del", from, to);
     }
 
+    /// Nothing from this host arrives anywhere, not even at this process, as after a loss of power.
+    pub fn unplug(&self, host: &Host) {
+        ip(&["-n", &self.names.router(), "rule", "add", "from", &host.ip(), "blackhole"]);
+    }
+
     /// Cuts every host of one side from every host of the other.
     pub fn split(&self, one_side: &[&Host], other_side: &[&Host]) {
         self.each_pair(one_side, other_side, Self::cut);
