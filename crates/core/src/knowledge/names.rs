@@ -81,7 +81,7 @@ impl See<'_> {
     }
 
     /// Two instances are one server: `goes` becomes another name of `stays`. If one of them is a name that led to another server
-    /// before, that one stays an instance. A name whose server has only changed its address always stays.
+    /// before, that one stays an instance. A name whose server has only changed its address stays in place of that.
     pub(crate) fn join(&self, entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
         for (name, other) in [(goes, stays), (stays, goes)] {
             let Some(before) = self.former_server(entry, name, other) else { continue };
@@ -94,20 +94,20 @@ impl See<'_> {
         merge_instances(entry, stays, goes);
     }
 
-    /// Whether `ip` is the server of a name itself, which its master listed before the name led there. The two never answered
-    /// at the same time, and a name that means the current master would not be moved to a replica.
+    /// Whether `ip` is the server of a name itself, which its master listed before the name led there. The two must not have
+    /// answered at the same time. A name that leaves the master or leads to one may mean the role, and not a server.
     fn has_restarted_at(&self, name: &Addr, ip: &Addr) -> bool {
         let Some((watch, there)) = self.watches.get(name).zip(self.watches.get(ip)) else {
             return false;
         };
-        let has_been_master = *ip == self.record.master
+        let is_about_master = [name, ip].contains(&&self.record.master)
             || watch.is_master()
             || self.record.instances.get(ip).is_some_and(|known| known.was_master);
         let left = watch.former_address().filter(|left| !left.may_be_reused);
         let has_run_beside = left.is_some_and(|left| {
             there.process_since() <= left.at || there.previous_position().is_some()
         });
-        ip.socket().is_some() && !has_been_master && !has_run_beside
+        ip.socket().is_some() && !is_about_master && !has_run_beside
     }
 
     /// The address of the server that a name meant before it led to `other`. The master is taken for another one only if both

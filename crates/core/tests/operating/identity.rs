@@ -235,8 +235,12 @@ fn the_old_master_is_remembered_when_its_host_name_moves_to_the_new_master() {
 
 #[test]
 fn a_living_master_stays_the_master_when_its_host_name_moves_to_a_replica() {
-    for closes in [false, true] {
+    for (was_interrupted, closes) in [(false, false), (false, true), (true, false), (true, true)] {
         let (mut desk, db) = with_a_name(1);
+        if was_interrupted {
+            desk.handle(Event::Ended { addr: db.clone() });
+            desk.pass(3000);
+        }
         for port in [2, 3, 1, 2] {
             desk.names.insert(db.clone(), port);
             if closes {
