@@ -155,12 +155,16 @@ fn process_of(daemon: &Daemon, addr: &str) -> String {
 
 #[test]
 fn three_nodes_replace_an_empty_master_before_its_replicas_are_wiped() {
+    let mut shift = Duration::ZERO;
     play(|| {
         let options = Options::new().set("repl-diskless-sync-delay", "0");
         let mut group = filled(ServerKind::Redis, 2, &options);
         let name = group.master.addr();
         let args = ["-check_interval=100", "-max_down_time=3", "-crash_down_time=3"];
         let cluster = together::guard(&group, &args);
+        // The start takes about as long each time, so every crash could come just before the replicas try to connect.
+        std::thread::sleep(shift);
+        shift += Duration::from_millis(200);
         crash(&mut group.master);
         wait_for_failover(cluster.node(0), &name);
         if was_copied_at_once(&group.master) {
