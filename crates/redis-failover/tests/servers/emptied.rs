@@ -59,6 +59,19 @@ fn was_copied_at_once(restarted: &Server) -> bool {
     restarted.info("stats")["sync_full"] != "0"
 }
 
+/// Waits until no replica would try to connect for a while. Each acknowledges the stream at the same moment of its second.
+fn wait_for_gap_in_retries(group: &Group) {
+    let mut counts = Vec::new();
+    wait_until("all replicas have just acknowledged", PATIENCE, || {
+        let stats = group.master.info("commandstats");
+        let calls: usize = stats["cmdstat_replconf"].split(['=', ',']).nth(1)?.parse().ok()?;
+        counts.push((common::now(), calls));
+        let (_, before) =
+            counts.iter().find(|(at, _)| at.elapsed() < Duration::from_millis(600))?;
+        (calls >= before + group.replicas.len()).then_some(())
+    });
+}
+
 fn every_key_survives(kind: ServerKind, crash_down_time: &str, delay: &str, replicas: usize) {
     play(|| survives_one_crash(kind, crash_down_time, delay, replicas));
 }
@@ -82,6 +95,7 @@ fn survives_one_crash(
         daemon.wait_for(&name, PATIENCE, |view| view["master"] != name.as_str());
         group.master.restart();
     } else {
+        wait_for_gap_in_retries(&group);
         crash(&mut group.master);
     }
     let entry = wait_for_failover(&daemon, &name);
@@ -155,16 +169,13 @@ fn process_of(daemon: &Daemon, addr: &str) -> String {
 
 #[test]
 fn three_nodes_replace_an_empty_master_before_its_replicas_are_wiped() {
-    let mut shift = Duration::ZERO;
     play(|| {
         let options = Options::new().set("repl-diskless-sync-delay", "0");
         let mut group = filled(ServerKind::Redis, 2, &options);
         let name = group.master.addr();
         let args = ["-check_interval=100", "-max_down_time=3", "-crash_down_time=3"];
         let cluster = together::guard(&group, &args);
-        // The start takes about as long each time, so every crash could come just before the replicas try to connect.
-        std::thread::sleep(shift);
-        shift += Duration::from_millis(200);
+        wait_for_gap_in_retries(&group);
         crash(&mut group.master);
         wait_for_failover(cluster.node(0), &name);
         if was_copied_at_once(&group.master) {
