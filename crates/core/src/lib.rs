@@ -65,6 +65,7 @@ pub mod mutation;
 mod named;
 pub mod node;
 pub mod notice;
+pub mod own_names;
 mod owners;
 mod plan;
 mod policies;

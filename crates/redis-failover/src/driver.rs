@@ -232,6 +232,7 @@ impl Driver {
         }
         let reported =
             if let Event::Testified { group, .. } = &event { Some(group.clone()) } else { None };
+        self.instances.note_names(&event);
         self.fleet.handle(self.clock.now(), event);
         if let Some(group) = reported {
             self.give_way_if_shut_out(&mut round.giving_way, &group);

@@ -7,7 +7,7 @@
 //! data. `interview` asks a server many questions on a connection of its own, and `client` is a simple connection, also
 //! for Sentinels. `resp` is the protocol, `info` reads `INFO`, and `flavor` has the commands of each kind of server.
 //! `unannounced` has the replicas that are hidden from Sentinel clients. `fresh` is a connection before its first answer.
-//! `own_names` and `name_check` notice that a host name has led to the wrong server.
+//! `name_check` notices that a host name has led to the wrong server.
 
 mod client;
 mod command;
@@ -24,7 +24,6 @@ mod key_count;
 mod login;
 mod name_check;
 mod order;
-mod own_names;
 mod probe;
 pub(crate) mod resp;
 mod rewrite_schedule;
@@ -44,7 +43,6 @@ pub(crate) use instances::{Instances, Logins, LoginsByGroup};
 pub(crate) use interview::{Interview, InterviewError};
 pub(crate) use login::Login;
 pub(crate) use order::{Order, OrderedBy};
-pub(crate) use own_names::OwnNames;
 pub(crate) use resp::Frame;
 pub(crate) use rewrite_schedule::RewriteSchedule;
 pub(crate) use unannounced::Unannounced;

@@ -30,7 +30,7 @@ use crate::listen::Listener;
 use crate::member::{MemberContext, MemberParts};
 use crate::notice_log::NoticeLog;
 use crate::published::Published;
-use crate::redis::{Instances, Logins, OwnNames, ProbeContext, RewriteSchedule};
+use crate::redis::{Instances, Logins, ProbeContext, RewriteSchedule};
 use crate::reload::{ReloadCallbacks, Reloader};
 use crate::requests::Requests;
 use crate::resolve::Resolver;
@@ -258,7 +258,7 @@ impl Builder {
             events: events.clone(),
             broker: broker.clone(),
             resolver: resolver.clone(),
-            own_names: OwnNames::default(),
+            own_names: std::sync::Mutex::default(),
             rewrite_schedule: RewriteSchedule::default(),
             unannounced: published.unannounced().clone(),
         };

@@ -1,6 +1,9 @@
 //! What the tasks of all servers share.
 
-use super::own_names::OwnNames;
+use std::sync::Mutex;
+
+use failover_core::own_names::OwnNames;
+
 use super::rewrite_schedule::RewriteSchedule;
 use super::unannounced::Unannounced;
 use crate::broker::Broker;
@@ -14,7 +17,7 @@ pub(crate) struct ProbeContext {
     pub(crate) events: Events,
     pub(crate) broker: Broker,
     pub(crate) resolver: Resolver,
-    pub(crate) own_names: OwnNames,
+    pub(crate) own_names: Mutex<OwnNames>,
     pub(crate) rewrite_schedule: RewriteSchedule,
     pub(crate) unannounced: Unannounced,
 }

@@ -26,6 +26,7 @@ use super::order::Order;
 use super::probe::{ProbeTask, to_event};
 use super::slot::Backlog;
 use crate::clock::Clock;
+use crate::mutex::lock;
 use crate::tls::Tls;
 
 /// Maximum number of connections that are returned by one call of the epoll.
@@ -131,13 +132,18 @@ impl Instances {
         self.backlog.probes() > BACKLOG_MAX
     }
 
+    /// Learns the names of instances from an event that changes the record.
+    pub(crate) fn note_names(&self, event: &Event) {
+        lock(&self.probe_context.own_names).note_event(event);
+    }
+
     /// Stops the task of a server and closes its connections.
     pub(crate) fn forget(&mut self, addr: &Addr) {
         if let Some(number) = self.index_by_addr.remove(addr) {
             self.all.remove(number);
         }
         self.probe_context.unannounced.remove(addr);
-        self.probe_context.own_names.remove(addr);
+        lock(&self.probe_context.own_names).remove(addr);
         self.probe_context.resolver.forget(addr);
     }
 

@@ -27,6 +27,7 @@ use super::order::Order;
 use super::slot::{Slot, TaskWork};
 use super::snapshot::Snapshots;
 use crate::fault;
+use crate::mutex::lock;
 
 /// Time that a new connection may stay silent before another one is opened. It is longer than the limit for connecting.
 const FRESH_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
@@ -306,10 +307,10 @@ impl Task {
             return false;
         };
         let (addr, socket) = (&self.addr, dialogue.socket());
-        let other = dialogue
-            .announced_host
-            .as_ref()
-            .and_then(|host| self.probe_context.own_names.identify(addr, host));
+        let other =
+            dialogue.announced_host.as_ref().zip(dialogue.server()).and_then(|(host, server)| {
+                lock(&self.probe_context.own_names).identify(addr, host, server.uptime)
+            });
         let was_outdated = std::mem::replace(&mut self.is_name_outdated, other.is_some());
         let Some(other) = other else { return false };
         if !was_outdated {

@@ -42,8 +42,12 @@ fn another_teams_replica_at_the_address_of_a_dead_one_keeps_its_data() {
 const PORT: u16 = 6379;
 
 fn guard_on(host: &Host, master: &str) -> Daemon {
+    guard_with(host, master, &[])
+}
+
+fn guard_with(host: &Host, master: &str, more: &[&str]) -> Daemon {
     let (masters, addr) = (format!("-masters={master}"), format!("-addr={}:0", host.ip()));
-    let args = [&*masters, &addr, "-check_interval=100", "-crash_down_time=0"];
+    let args = [&[&*masters, &addr, "-check_interval=100", "-crash_down_time=0"], more].concat();
     Daemon::try_start(&Launch { host: Some(host), ..Launch::of(&args) }).expect("it starts")
 }
 
@@ -130,6 +134,31 @@ fn a_named_replica_is_followed_from_host_to_host() {
 #[test]
 fn a_server_that_announces_another_known_name_is_not_taken_for_the_instance() {
     swap_addresses(&Options::new(), [None, None]);
+}
+
+/// A host that held a node and two servers is drained, and the replica gets the address of the master.
+#[test]
+fn a_restarted_node_does_not_take_a_replica_for_the_master_whose_address_it_has() {
+    let Some(network) = Network::start(3) else { return };
+    let [here, first, second] = [0, 1, 2].map(|at| network.host(at));
+    let on = |host, name| Options::new().on(host).at(PORT).set("replica-announce-ip", name);
+    let master = Server::start(ServerKind::Redis, &on(first, "a"));
+    let following = |host| on(host, "b").set("replicaof", &format!("{} {PORT}", first.ip()));
+    let replica = Server::start(ServerKind::Redis, &following(second));
+    here.give_names(&[("a", &first.ip()), ("b", &second.ip())]);
+    let (name, dir) = (format!("a:{PORT}"), tempfile::tempdir().expect("a directory"));
+    let store = format!("-raft_data_dir={}", dir.path().display());
+    let start = || guard_with(here, &name, &["-raft_addr=127.0.0.1:12000", &store]);
+    start().wait_for(&name, PATIENCE, |view| view["successor"].is_string());
+    drop((master, replica));
+    let replica = Server::start(ServerKind::Redis, &following(first));
+    for _ in 0..3 {
+        let daemon = start();
+        daemon.wait_for_log(&format!("where b:{PORT} runs now"), PATIENCE);
+        daemon
+            .wait_for(&name, PATIENCE, |view| view["diagnosis"]["name"] == "WholeGroupUnreachable");
+        assert_ne!(replica.role(), "master");
+    }
 }
 
 #[test]

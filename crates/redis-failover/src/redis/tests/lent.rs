@@ -19,7 +19,7 @@ use crate::clock::Clock;
 use crate::events::{EventReceivers, Events};
 use crate::redis::snapshot::RUNNING_MAX;
 use crate::redis::{
-    Instances, Logins, Order, OrderedBy, OwnNames, ProbeContext, RewriteSchedule, Unannounced,
+    Instances, Logins, Order, OrderedBy, ProbeContext, RewriteSchedule, Unannounced,
 };
 use crate::resolve::Resolver;
 
@@ -49,7 +49,7 @@ impl ProbeContext {
             events,
             broker: Broker::Solo { node: NodeId::new("n") },
             resolver: Resolver::new(),
-            own_names: OwnNames::default(),
+            own_names: std::sync::Mutex::default(),
             rewrite_schedule: RewriteSchedule::default(),
             unannounced: Unannounced::default(),
         };
