@@ -120,10 +120,12 @@ impl Watch {
         match outcome {
             Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
             Probed::Replied { health, facts, socket } => {
+                let before = self.last_reply;
+                let changed = self.replied(now, asked_at, health, facts, policy);
                 if let Some(socket) = &socket {
-                    self.resolution.answered(socket, self.last_reply, self.doubted_at);
+                    self.resolution.answered(socket, before, self.same_process_since());
                 }
-                self.replied(now, asked_at, health, facts, policy)
+                changed
             }
             Probed::Refused => {
                 self.doubted_at = now;

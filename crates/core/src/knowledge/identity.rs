@@ -178,8 +178,7 @@ pub(crate) fn same_process(a: &Facts, b: &Facts) -> bool {
     a.run_id.is_some() && a.run_id == b.run_id
 }
 
-/// Two instances of a group that are one process: the one that stays, and the one that is another name of it. Pairs that
-/// `stay_apart` are skipped.
+/// Two instances of a group that are one process. Pairs that `stay_apart` are skipped.
 pub(crate) fn twins(
     entry: &GroupEntry,
     watches: &Watches,
@@ -190,17 +189,7 @@ pub(crate) fn twins(
         let Some(facts) = watch.current() else { continue };
         let Some(run_id) = facts.run_id.as_deref() else { continue };
         if let Some(other) = seen.insert(run_id, addr).filter(|other| !stay_apart(other, addr)) {
-            let master = watches.facts(&entry.master);
-            let has_moved = master.is_some_and(|master| entry.has_moved(master, other, addr));
-            // A name finds the server again after a restart at another address.
-            let is_its_name = watch.socket() == Some(other) && *other != entry.master;
-            // Keep the master's address, because clients are given it.
-            let (stays, goes) = if *addr == entry.master || has_moved || is_its_name {
-                (addr, other)
-            } else {
-                (other, addr)
-            };
-            return Some((stays.clone(), goes.clone()));
+            return Some((other.clone(), addr.clone()));
         }
     }
     None
@@ -211,6 +200,9 @@ pub(crate) fn merge_instances(entry: &mut GroupEntry, stays: &Addr, goes: &Addr)
     let twin = entry.instances.remove(goes).unwrap_or_default();
     for known in entry.instances.values_mut() {
         known.aliases.remove(goes);
+    }
+    if entry.master == *goes {
+        entry.master = stays.clone();
     }
     let is_master = *stays == entry.master;
     entry.edit(stays, |known| {
@@ -299,10 +291,8 @@ mod tests {
         let mut entry = GroupEntry::new(addr(5));
         entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
         let watches = crate::sample::watches([watch(2, master(at(0))), watch(5, master(at(0)))]);
-        let (stays, goes) =
-            twins(&entry, &watches, |_, _| false).expect("they have the same run id");
-        assert_eq!((stays.port(), goes.port()), (5, 2));
-        merge_instances(&mut entry, &stays, &goes);
+        assert_eq!(twins(&entry, &watches, |_, _| false), Some((addr(2), addr(5))));
+        merge_instances(&mut entry, &addr(5), &addr(2));
         assert_eq!(entry.instance_of(&addr(2)), Some(&addr(5)));
         assert!(entry.instances[&addr(5)].attached);
         assert_eq!(twins(&entry, &watches, |_, _| false), None);

@@ -33,81 +33,127 @@ impl See<'_> {
         }
         let mut entry = self.record.draft();
         match self.record.instance_of(socket).filter(|other| self.is_at(other, socket)) {
-            Some(other) if self.has_outdated_name(name, other) => return None,
-            // Keep the master's address, because clients are given it.
-            Some(other) if *other == entry.master => self.join(&mut entry, other, name),
+            Some(other) if self.must_stay_apart(name, other) => return None,
             Some(other) => self.join(&mut entry, name, other),
             None => entry.move_name(name, left, socket),
         }
         Some(entry)
     }
 
-    /// Whether two names that meant different servers lead to one address only because one of them is outdated.
-    pub(crate) fn has_outdated_name(&self, one: &Addr, other: &Addr) -> bool {
-        let socket = |name| self.watches.get(name).and_then(Watch::socket);
-        socket(one) == socket(other)
-            && [(one, other), (other, one)].into_iter().all(|(name, to)| {
-                name.socket().is_none() && !self.is_new_name(name) && !self.was_moved(name, to)
-            })
+    /// Whether two instances that seem to be one server are not joined yet.
+    pub(crate) fn must_stay_apart(&self, one: &Addr, other: &Addr) -> bool {
+        let has_meaning = |name: &Addr| name.socket().is_none() && !self.is_new_name(name);
+        let (name, to) = if has_meaning(one) { (one, other) } else { (other, one) };
+        let process = |addr| self.watches.current(addr).map(|facts| &facts.run_id);
+        let socket = |addr| self.watches.get(addr).and_then(Watch::socket);
+        if !has_meaning(name) {
+            false
+        } else if to.socket().is_some() {
+            // Clients would be given the name, which may still be outdated on their hosts.
+            *to == self.record.master && !self.was_moved(name, to) && !self.is_settled(to)
+        } else if process(name).is_none() || process(name) != process(to) {
+            // One of them was last read before the address was passed on.
+            true
+        } else {
+            // One of them may be outdated.
+            has_meaning(to)
+                && socket(name) == socket(to)
+                && !self.was_moved(name, to)
+                && !self.was_moved(to, name)
+        }
+    }
+
+    /// Joins a former master that was known by its address with its name, if it has died while the two had to stay apart.
+    pub(crate) fn join_dead_twins(&self, entry: &mut GroupEntry) {
+        let process = |addr| self.watches.facts(addr).map(|facts| &facts.run_id);
+        for (name, watch) in self.watches.iter().filter(|(name, _)| name.socket().is_none()) {
+            if let Some(ip) = watch.last_address().filter(|ip| **ip != entry.master)
+                && [name, ip]
+                    .iter()
+                    .all(|addr| self.watches.is_down(addr) && entry.instances.contains_key(addr))
+                && process(name) == process(ip)
+            {
+                self.join(entry, name, ip);
+            }
+        }
+    }
+
+    /// Whether a process has been at its address for so long that all names which lead there mean it.
+    fn is_settled(&self, addr: &Addr) -> bool {
+        self.watches
+            .get(addr)
+            .is_some_and(|watch| self.now.since(watch.same_process_since()) >= NAME_OUTDATED_MAX)
     }
 
     /// Whether an instance is a host name that has not been seen to mean a server before.
     fn is_new_name(&self, addr: &Addr) -> bool {
         addr.socket().is_none()
             && *addr != self.record.master
-            && self
-                .record
-                .instances
-                .get(addr)
-                .is_some_and(|known| known.aliases.is_empty() && !known.was_master)
+            && self.record.instances.get(addr).is_some_and(|known| {
+                known.aliases.is_empty() && !known.was_master && !(known.listed && known.attached)
+            })
             && self.watches.get(addr).and_then(Watch::previous_position).is_none()
     }
 
-    /// Whether a name was pointed at a process that is certainly the instance `to`.
+    /// Whether a name was pointed at the server of the instance `to`. Otherwise its own server has restarted at that address,
+    /// or one of two names is outdated.
     fn was_moved(&self, name: &Addr, to: &Addr) -> bool {
         let Some((watch, there)) = self.watches.get(name).zip(self.watches.get(to)) else {
             return false;
         };
-        let left_at = watch.former_address().map(|left| left.at);
-        // An outdated name finds a new process at the same address.
-        let has_moved = left_at >= watch.previous_position().map(|last| last.read_at);
-        let is_master =
-            *to == self.record.master && self.run_id_here(to) == self.record.master_run_id;
-        let ran_beside_master = *name == self.record.master
-            && there.previous_position().is_none()
-            && left_at >= Some(there.process_since());
-        let is_settled = self.now.since(there.process_since()) >= NAME_OUTDATED_MAX;
-        has_moved && (is_master || ran_beside_master || is_settled)
-    }
-
-    /// Two instances are one server: `goes` becomes another name of `stays`. If one of them is a name that led to another server
-    /// before, that one stays an instance. A name whose server has only changed its address stays in place of that.
-    pub(crate) fn join(&self, entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
-        for (name, other) in [(goes, stays), (stays, goes)] {
-            let Some(before) = self.former_server(entry, name, other) else { continue };
-            if self.has_restarted_at(name, other) {
-                merge_instances(entry, name, other);
-                return entry.move_name(name, Some(&before), other);
-            }
-            return entry.split_name(name, &before);
-        }
-        merge_instances(entry, stays, goes);
-    }
-
-    /// Whether `ip` is the server of a name itself, which its master listed before the name led there. The two must not have
-    /// answered at the same time. A name that leaves the master or leads to one may mean the role, and not a server.
-    fn has_restarted_at(&self, name: &Addr, ip: &Addr) -> bool {
-        let Some((watch, there)) = self.watches.get(name).zip(self.watches.get(ip)) else {
-            return false;
+        let GroupEntry { master, instances, .. } = &*self.record;
+        let was_master =
+            |addr| addr == master || instances.get(addr).is_some_and(|known| known.was_master);
+        let is_listed = |addr: &Addr| {
+            addr.socket().is_none() && instances.get(addr).is_some_and(|known| known.listed)
         };
-        let is_about_master = [name, ip].contains(&&self.record.master)
-            || watch.is_master()
-            || self.record.instances.get(ip).is_some_and(|known| known.was_master);
-        let left = watch.former_address().filter(|left| !left.may_be_reused);
-        let has_run_beside = left.is_some_and(|left| {
-            there.process_since() <= left.at || there.previous_position().is_some()
-        });
-        ip.socket().is_some() && !is_about_master && !has_run_beside
+        let has_listed_names = instances.keys().any(is_listed);
+        let is_promoted = to == master && !there.began_as_master();
+        // A listed name means one server, and the registered one can only follow the master. The master's own name is an
+        // exception, because a master that is alive must not be forgotten.
+        let may_move = !has_listed_names || name == master || !is_listed(name) && is_promoted;
+        let ran_beside = watch
+            .former_address()
+            .is_some_and(|left| there.same_process_since() <= left.certain_at);
+        if to.socket().is_some() {
+            let is_about_master = name == master || watch.is_master() || was_master(to);
+            return may_move && ran_beside || !has_listed_names && is_about_master;
+        }
+        // This node has started after the old master died.
+        let follows_failover = is_promoted
+            && was_master(name)
+            && [watch, there].iter().all(|watch| watch.previous_position().is_none());
+        may_move && (ran_beside || follows_failover) || self.is_settled(to)
+    }
+
+    /// Two instances are one server, and become one. A name that was moved leaves its former server in the group.
+    pub(crate) fn join(&self, entry: &mut GroupEntry, one: &Addr, other: &Addr) {
+        let mut pairs = [(one, other), (other, one)];
+        // The name that has moved is the one that came to this process last.
+        pairs.sort_by_key(|(_, to)| self.watches.get(to).map(Watch::same_process_since));
+        for (name, to) in pairs {
+            let before = self.former_server(entry, name, to);
+            if name.socket().is_none()
+                && self.watches.get(name).and_then(Watch::last_address) == Some(to)
+                && !self.is_new_name(name)
+                && !self.was_moved(name, to)
+            {
+                merge_instances(entry, name, to);
+                return entry.move_name(name, before.as_ref(), to);
+            } else if let Some(before) = before {
+                return entry.split_name(name, &before);
+            }
+        }
+        let master = self.watches.facts(&entry.master);
+        let rank = |addr: &Addr, beside: &Addr| {
+            // Clients are given the master's address. A name finds the server again at its next address.
+            let has_moved = master.is_some_and(|master| entry.has_moved(master, beside, addr));
+            (*addr == entry.master, has_moved, self.is_at(addr, beside))
+        };
+        match rank(one, other) >= rank(other, one) {
+            true => merge_instances(entry, one, other),
+            false => merge_instances(entry, other, one),
+        }
     }
 
     /// The address of the server that a name meant before it led to `other`. The master is taken for another one only if both

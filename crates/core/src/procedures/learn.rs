@@ -31,11 +31,11 @@ impl Learning {
     pub(crate) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
         let see = plan.see;
         let mut entry = see.record.draft();
-        while let Some((stays, goes)) =
-            twins(&entry, &see.watches, |a, b| see.has_outdated_name(a, b))
+        while let Some((one, other)) = twins(&entry, &see.watches, |a, b| see.must_stay_apart(a, b))
         {
-            see.join(&mut entry, &stays, &goes);
+            see.join(&mut entry, &one, &other);
         }
+        see.join_dead_twins(&mut entry);
         self.lists_stranger = learn_from_master(see, &mut entry);
         learn_names(see, &mut entry);
         learn_from_replicas(plan, &mut entry);

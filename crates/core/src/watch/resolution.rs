@@ -11,8 +11,8 @@ use crate::watch::Watch;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resolution {
     at: Option<Arc<Addr>>,
-    /// The last answer from there before the process may have been replaced.
-    interrupted_at: Option<Time>,
+    /// The first and the last of the recent answers after which the process may have been replaced.
+    interrupted: Option<(Time, Time)>,
     former: Option<Box<FormerAddress>>,
 }
 
@@ -22,20 +22,26 @@ pub(crate) struct FormerAddress {
     pub(crate) addr: Addr,
     /// When a server answered there last.
     pub(crate) at: Time,
-    /// That server may have been another one, which had been given the address while the name was outdated.
-    pub(crate) may_be_reused: bool,
+    /// When that was certainly the server of the name. A later one may have been given the address while the name was outdated.
+    pub(crate) certain_at: Time,
 }
 
 impl Resolution {
-    /// Records an answer from `socket`. `before` is the time of the previous answer; see also [`Watch::doubted_at`].
-    pub(super) fn answered(&mut self, socket: &Arc<Addr>, before: Option<Time>, doubted_at: Time) {
-        if self.at.as_ref() == Some(socket) {
-            self.interrupted_at = before.filter(|at| *at < doubted_at).or(self.interrupted_at);
-        } else if let Some((addr, at)) = self.at.replace(Arc::clone(socket)).zip(before) {
-            let may_be_reused =
-                self.interrupted_at.take().is_some_and(|then| at.since(then) < NAME_OUTDATED_MAX);
+    /// Records an answer from `socket`. `before` is the time of the previous answer; see also [`Watch::same_process_since`].
+    pub(super) fn answered(
+        &mut self,
+        socket: &Arc<Addr>,
+        before: Option<Time>,
+        process_since: Time,
+    ) {
+        let left = self.at.replace(Arc::clone(socket)).filter(|left| left != socket);
+        let Some(at) = before.filter(|at| left.is_some() || *at < process_since) else { return };
+        let recent = self.interrupted.filter(|(_, last)| at.since(*last) < NAME_OUTDATED_MAX);
+        let certain_at = recent.map_or(at, |(first, _)| first);
+        self.interrupted = Some((certain_at, at));
+        if let Some(left) = left {
             self.former =
-                Some(Box::new(FormerAddress { addr: Addr::clone(&addr), at, may_be_reused }));
+                Some(Box::new(FormerAddress { addr: Addr::clone(&left), at, certain_at }));
         }
     }
 }

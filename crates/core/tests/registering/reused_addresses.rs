@@ -139,6 +139,114 @@ fn a_name_that_is_moved_to_another_named_instance_leaves_its_server_in_the_group
 }
 
 #[test]
+fn a_server_that_restarts_at_the_address_of_the_dead_master_keeps_its_name() {
+    let mut desk = group_of_three();
+    desk.stop(&[1, 2, 3]);
+    desk.start("a", 1, listing(&[]));
+    desk.pass(70_000);
+    // That process was `b`, under the outdated name of the master.
+    desk.sockets.insert(on_host("b"), ip(1));
+    desk.pass(3000);
+    desk.start("a", 4, listing(&[]));
+    desk.commanded = Some(Vec::new());
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["a 10.0.0.4", "b 10.0.0.1", "c 10.0.0.3"]);
+}
+
+#[test]
+fn the_name_that_was_moved_leaves_the_group_and_not_the_one_whose_server_has_restarted() {
+    for (moved, at, other, from) in [("b", 2, "c", 3), ("c", 3, "b", 2)] {
+        let mut desk = group_of_three();
+        desk.stop(&[from]);
+        desk.start(other, 4, replica_of_name("a"));
+        desk.histories.insert(ip(4), "a");
+        desk.servers.insert(ip(1), listing(&[other]));
+        desk.pass(310_000);
+        desk.stop(&[at]);
+        desk.sockets.insert(on_host(moved), ip(4));
+        desk.pass(3000);
+        assert_eq!(desk.hosts(), [ip(at).host(), "a 10.0.0.1", &format!("{other} 10.0.0.4")]);
+    }
+}
+
+/// `b` is listed by its name, and does not announce it.
+fn group_with_a_listed_name() -> Desk {
+    let mut desk = Desk::new(&[]);
+    desk.start("a", 1, listing(&["10.0.0.2"]));
+    desk.start("b", 2, replica_of_name("a"));
+    let spec = GroupSpec { name: None, master: on_host("a"), replicas: vec![on_host("b")] };
+    desk.ask(Request::Add(vec![spec]));
+    desk.pass(3000);
+    desk
+}
+
+/// `b` has restarted at a new address, and was promoted before its name led there.
+fn promoted_under_its_address() -> Desk {
+    let mut desk = group_with_a_listed_name();
+    desk.stop(&[2]);
+    desk.servers.extend([(ip(1), listing(&["10.0.0.3"])), (ip(3), replica_of_name("a"))]);
+    desk.pass(3000);
+    desk.stop(&[3]);
+    desk.stop(&[1]);
+    desk.servers.extend([(ip(3), listing(&["10.0.0.1"])), (ip(1), replica_of_name("10.0.0.3"))]);
+    let master_run_id = Some(ip(3).to_string().into());
+    desk.commit(
+        &group(),
+        GroupEntry { master: ip(3), master_run_id, epoch: 1, ..desk.entry().clone() },
+    );
+    desk.sockets.insert(on_host("b"), ip(3));
+    desk
+}
+
+#[test]
+fn a_master_that_dies_before_it_has_its_name_back_leaves_no_address_behind() {
+    let mut desk = promoted_under_its_address();
+    desk.pass(3000);
+    desk.stop(&[1]);
+    desk.stop(&[3]);
+    desk.servers.insert(ip(1), listing(&[]));
+    let master_run_id = Some(desk.run_ids[&ip(1)].as_str().into());
+    desk.commit(
+        &group(),
+        GroupEntry { master: on_host("a"), master_run_id, epoch: 2, ..desk.entry().clone() },
+    );
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["a 10.0.0.1", "b 10.0.0.3"]);
+}
+
+#[test]
+fn a_replica_that_was_promoted_under_its_new_address_gets_its_name_back_when_all_can_resolve_it() {
+    let mut desk = promoted_under_its_address();
+    for (ms, master) in [(60_000, ip(3)), (240_000, on_host("b"))] {
+        desk.pass(ms);
+        let view = desk.fleet.view(desk.now, &group()).expect("it is there");
+        assert_eq!(
+            (view.master, view.diagnosis.name),
+            (master, "Healthy"),
+            "{}",
+            view.diagnosis.reason
+        );
+    }
+    assert_eq!(desk.hosts(), ["a 10.0.0.1", "b 10.0.0.3"]);
+}
+
+#[test]
+fn a_listed_name_stays_after_its_address_went_to_the_master_and_the_node_restarted() {
+    let mut before = group_with_a_listed_name();
+    before.stop(&[1, 2]);
+    before.sockets.remove(&on_host("b"));
+    before.start("a", 2, listing(&[]));
+    before.pass(70_000);
+    assert_eq!(before.hosts(), ["a 10.0.0.2", "b"]);
+    let mut desk = Desk::new(&[]);
+    (desk.servers, desk.run_ids) = (before.servers, before.run_ids);
+    desk.sockets.extend(["a", "b"].map(|name| (on_host(name), ip(2))));
+    desk.handle(Event::Restored(before.fleet.record().clone()));
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["a 10.0.0.2", "b"]);
+}
+
+#[test]
 fn groups_whose_servers_swap_addresses_give_up_the_old_ones() {
     let mut desk = Desk::new(&[]);
     desk.add_group("a", 1, &[("b", 2)]);

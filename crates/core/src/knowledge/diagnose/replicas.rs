@@ -24,7 +24,7 @@ impl See<'_> {
                 .filter_map(|(addr, watch)| Some((addr, watch.facts().filter(|_| counts(watch))?)))
         };
         if let Some((addr, _)) =
-            others().find(|(_, facts)| facts.takes_writes() && !self.is_master_process(facts))
+            others().find(|(addr, facts)| facts.takes_writes() && !self.is_the_master_itself(addr))
         {
             let why = format!("{addr} is a master, in addition to the recorded master {master}");
             return Some((Diagnosis::TwoMasters, why));
