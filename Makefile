@@ -4,6 +4,7 @@ CARGO ?= cargo
 SEEDS ?= 3000
 LATE_SEEDS ?= 1000
 CUT_SEEDS ?= 1000
+NAME_SEEDS ?= 1000
 # How often `make sim` repeats the scripted incidents, each time with other seeds.
 ROUNDS ?= 5
 COVERAGE_SEEDS ?= 400
@@ -86,6 +87,8 @@ sim:
 	$(CARGO) run --release -p failover-sim -- --seeds $(SEEDS) --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(LATE_SEEDS) --late-commits --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(CUT_SEEDS) --cut-leader --shrink
+	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --names announced --shrink
+	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --names listed --shrink
 	ROUNDS=$(ROUNDS) $(CARGO) test --release -p failover-sim --test incidents --test mutations
 
 # Reports the lines of the core that no simulated run reaches. It is slow, and enforces no minimum.

@@ -24,6 +24,8 @@ impl Deed {
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Fault(fault) => match fault {
+                Fault::Move(..) => "new address",
+                Fault::RefreshNames(_) => "names refreshed",
                 Fault::Kill(_) => "server killed",
                 Fault::Hang(_) => "server hangs",
                 Fault::Wake(_) => "server goes on",

@@ -45,10 +45,27 @@ pub enum Fault {
     Ail(usize, Ailment),
     /// The host name for the master role resolves to this server from now on.
     MoveName(usize),
+    /// A dead server gets the address with this number. Its name still leads to the old one.
+    Move(usize, usize),
+    /// A host learns the current addresses of all servers.
+    RefreshNames(Place),
     /// All messages from one place to another are blocked.
     Cut(Place, Place),
     /// The path works again, and the messages in transit arrive.
     Heal(Place, Place),
+}
+
+impl Fault {
+    /// The server that this starts, if any.
+    pub(crate) fn started_server(self) -> Option<usize> {
+        let (Self::Return(server)
+        | Self::ReturnEmpty(server)
+        | Self::Ail(server, Ailment::Load { .. } | Ailment::ReturnSaved)) = self
+        else {
+            return None;
+        };
+        Some(server)
+    }
 }
 
 /// A clock with an offset and a drift. A node reads it at startup, and counts from there.

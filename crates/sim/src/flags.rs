@@ -2,10 +2,11 @@
 
 use failover_core::instance::Flavor;
 use failover_core::mutation::Mutation;
-use failover_sim::{DriverMistake, cores, scenario};
+use failover_sim::{DriverMistake, Naming, cores, scenario};
 
 pub(crate) const USAGE: &str = "\
-usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--cut-leader] [--mutation NAME] [--shrink]
+usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--cut-leader] [--names HOW]
+                    [--mutation NAME] [--shrink]
        failover-sim --seeds N [--from N] [--jobs N] [--digests], and the flags of --seed
        failover-sim --scenario FILE [--shrink]
        failover-sim --journal FILE
@@ -21,6 +22,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--c
   --flavor NAME    the kind of servers: redis or ledisdb (default: drawn from the seed)
   --late-commits   the broker often reports an outcome as unknown, and commits the proposal later
   --cut-leader     the leader of several nodes is cut off from a server most of the time
+  --names HOW      servers restart at other addresses, and their names are announced or listed
   --mutation NAME  make this mistake on purpose
   --digests        print one number for each seed: equal numbers of two builds mean equal decisions
   --shrink         print what fails as a scenario file with as little in it as possible
@@ -37,6 +39,7 @@ pub(crate) struct SimOptions {
     pub(crate) digests: bool,
     pub(crate) late_commits: bool,
     pub(crate) cut_leader: bool,
+    pub(crate) names: Option<Naming>,
 }
 
 #[derive(Debug)]
@@ -61,7 +64,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
     let (mut seed, mut seeds, mut from, mut minutes, mut jobs) = (None, None, None, None, None);
     let (mut scenario, mut journal, mut mistake, mut flavor) = (None, None, None, None);
     let (mut list, mut help, mut shrink, mut digests) = (false, false, false, false);
-    let (mut late_commits, mut cut_leader) = (false, false);
+    let (mut late_commits, mut cut_leader, mut names) = (false, false, None);
     while let Some(arg) = args.next() {
         let (flag, value) = match arg.split_once('=') {
             Some((flag, value)) => (flag.to_owned(), Some(value.to_owned())),
@@ -92,13 +95,18 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
                 late_commits = true;
                 continue;
             }
-            "--scenario" | "--journal" | "--mutation" | "--flavor" => {
+            "--scenario" | "--journal" | "--mutation" | "--flavor" | "--names" => {
                 let value =
                     value.or_else(|| args.next()).ok_or_else(|| format!("{flag} needs a value"))?;
                 match flag.as_str() {
                     "--scenario" => scenario = Some(value),
                     "--journal" => journal = Some(value),
                     "--flavor" => flavor = Some(flavor_of(&value)?),
+                    "--names" => {
+                        names = Some(
+                            Naming::from_word(&value).ok_or("--names needs announced or listed")?,
+                        );
+                    }
                     _ => mistake = Some(mistake_of(&value)?),
                 }
                 continue;
@@ -116,12 +124,19 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
             value.parse().map_err(|_| format!("{flag} needs a number, not {value:?}"))?;
         *place = Some(number);
     }
-    let has_seed_flags =
-        minutes.is_some() || flavor.is_some() || mistake.is_some() || late_commits || cut_leader;
+    let has_seed_flags = minutes.is_some()
+        || flavor.is_some()
+        || mistake.is_some()
+        || late_commits
+        || cut_leader
+        || names.is_some();
     if has_seed_flags && (scenario.is_some() || journal.is_some()) {
         return Err(
-            "--minutes, --flavor, --late-commits, --cut-leader and --mutation need --seed or --seeds".to_owned()
+            "--minutes, --flavor, --late-commits, --cut-leader, --names and --mutation need --seed or --seeds".to_owned()
         );
+    }
+    if names.is_some() && flavor == Some(Flavor::Ledisdb) {
+        return Err("--names has no model of LedisDB".to_owned());
     }
     if shrink && matches!(mistake, Some(Mistake::Driver(_))) {
         return Err(
@@ -153,7 +168,17 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
             );
         }
     };
-    Ok(SimOptions { task, minutes, flavor, mistake, shrink, digests, late_commits, cut_leader })
+    Ok(SimOptions {
+        task,
+        minutes,
+        flavor,
+        mistake,
+        shrink,
+        digests,
+        late_commits,
+        cut_leader,
+        names,
+    })
 }
 
 fn flavor_of(name: &str) -> Result<Flavor, String> {

@@ -54,7 +54,7 @@ pub(crate) fn timestamp(started: Time, now: Time) -> String {
 pub(crate) fn event(event: &Event) -> String {
     match event {
         Event::Probed { addr, seq, outcome } => match outcome {
-            Probed::Replied { health, facts, .. } => {
+            Probed::Replied { health, facts, socket } => {
                 let health = match health {
                     Health::Fine => "",
                     Health::Loading => " loading",
@@ -63,7 +63,9 @@ pub(crate) fn event(event: &Event) -> String {
                     Health::Auth(_) => " auth",
                 };
                 let facts = facts.as_deref().map(self::facts).unwrap_or_default();
-                format!("<- {addr} probe {seq} replied{health}: {facts}")
+                let from =
+                    socket.as_ref().map(|socket| format!(" from {socket}")).unwrap_or_default();
+                format!("<- {addr} probe {seq} replied{health}{from}: {facts}")
             }
             Probed::Refused => format!("<- {addr} probe {seq} refused"),
             Probed::Ended => format!("<- {addr} probe {seq} ended"),

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use failover_core::instance::Flavor;
 use failover_core::mutation::Mutation;
-use failover_core::policy::Policy;
+use failover_core::policy::{NAME_OUTDATED_MAX, Policy};
 
 pub mod clients;
 mod cores;
@@ -32,6 +32,7 @@ pub mod invariants;
 mod journal;
 mod model_broker;
 pub mod model_redis;
+mod name_service;
 mod names;
 mod network;
 pub mod operations;
@@ -44,6 +45,7 @@ mod twin;
 pub mod world;
 
 pub use cores::{cores, on_all_cores};
+pub use names::Naming;
 pub use network::Place;
 pub use shell::DriverMistake;
 
@@ -85,6 +87,8 @@ pub struct Options {
     pub late_commits: bool,
     /// Whether the leader of several nodes is cut off from a server most of the time.
     pub cut_leader: bool,
+    /// If set, the servers are known by host names, and restart at other addresses. Only Redis is modelled so.
+    pub names: Option<Naming>,
     /// A mistake that the driver makes on purpose.
     pub wrong: Option<DriverMistake>,
     /// A mistake that the core makes on purpose.
@@ -122,6 +126,7 @@ impl Default for Options {
             read_only_config: false,
             late_commits: false,
             cut_leader: false,
+            names: None,
             wrong: None,
             deeds: None,
         }
@@ -158,6 +163,10 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     world.begin_faults();
     world.run_for(options.faults_for);
     world.end_faults();
+    if options.names == Some(Naming::Listed) {
+        // Until then a master may be known by its address.
+        world.run_for(NAME_OUTDATED_MAX);
+    }
     world.require_settled();
     let flavor = world.server(0).settings().flavor;
     let (violation, counts, time) = (world.violation().cloned(), world.counts(), world.age());
@@ -169,7 +178,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
 /// The server flavor of a run.
 fn flavor_of(seed: u64, options: &Options) -> Flavor {
     let drawn = || Rng::with_seed(seed ^ FLAVOR_SALT).u8(..LEDISDB_SEEDS) == 0;
-    options.flavor.unwrap_or(match options.draw && drawn() {
+    options.flavor.unwrap_or(match options.draw && options.names.is_none() && drawn() {
         true => Flavor::Ledisdb,
         false => Flavor::Redis,
     })

@@ -93,7 +93,7 @@ fn options(args: &SimOptions) -> Options {
         None => (None, None),
     };
     let faults_for = Duration::from_secs(args.minutes * 60);
-    let SimOptions { flavor, digests: digest, late_commits, cut_leader, .. } = *args;
+    let SimOptions { flavor, digests: digest, late_commits, cut_leader, names, .. } = *args;
     Options {
         faults_for,
         mutation,
@@ -102,6 +102,7 @@ fn options(args: &SimOptions) -> Options {
         digest,
         late_commits,
         cut_leader,
+        names,
         ..Options::default()
     }
 }
@@ -133,8 +134,8 @@ fn run_scenario(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -
     for line in &outcome.journal {
         say(line);
     }
-    let Scenario { faults_for, mutation, late_commits, .. } = *scenario;
-    let options = Options { faults_for, mutation, late_commits, ..Options::default() };
+    let Scenario { faults_for, mutation, late_commits, names, .. } = *scenario;
+    let options = Options { faults_for, mutation, late_commits, names, ..Options::default() };
     let differs = !scenario.trace.is_empty() && scenario.trace != outcome.trace;
     let code = report(&[outcome], &options, shrink, say);
     if differs {

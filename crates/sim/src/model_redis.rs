@@ -124,6 +124,9 @@ impl Default for Settings {
 #[derive(Debug)]
 pub struct Server {
     index: usize,
+    /// The address or name by which it is registered.
+    addr: Addr,
+    /// The addresses by which the servers list each other.
     addrs: Vec<Addr>,
     settings: Settings,
     /// The reported version.
@@ -202,6 +205,7 @@ impl Server {
     ) -> Self {
         Self {
             index,
+            addr: addrs[index].clone(),
             addrs: addrs.to_vec(),
             settings,
             version: if settings.flavor == Flavor::Ledisdb { "0.5" } else { "7.0.15" }.into(),

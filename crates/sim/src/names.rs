@@ -5,6 +5,35 @@ use failover_core::addr::Addr;
 const PREFIX: &str = "db-";
 const PORT: u16 = 6379;
 
+/// How the nodes know the host names of the servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Naming {
+    /// Each server announces its name (`replica-announce-ip`).
+    Announced,
+    /// The names are listed at the registration. A master reports the addresses of its replicas.
+    Listed,
+}
+
+impl Naming {
+    /// The word for it in flags and scenarios.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Announced => "announced",
+            Self::Listed => "listed",
+        }
+    }
+
+    /// The opposite of [`Self::word`].
+    pub fn from_word(word: &str) -> Option<Self> {
+        [Self::Announced, Self::Listed].into_iter().find(|known| known.word() == word)
+    }
+}
+
+/// The address with this number. Each server begins at the address with its own number.
+pub(crate) fn ip_address(number: usize) -> Addr {
+    Addr::new(&format!("10.0.0.{}", number + 1), PORT).unwrap_or_else(|why| panic!("{why}"))
+}
+
 /// The host name of a server.
 pub(crate) fn name_of(server: usize) -> Addr {
     Addr::new(&format!("{PREFIX}{server}"), PORT).unwrap_or_else(|why| panic!("{why}"))

@@ -16,7 +16,7 @@ use failover_core::instance::Flavor;
 use failover_core::mutation::Mutation;
 
 use crate::deed::{Deed, Timed};
-use crate::{Options, Outcome, run};
+use crate::{Naming, Options, Outcome, run};
 
 /// A file larger than this is not read.
 pub const SCENARIO_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -36,6 +36,8 @@ pub struct Scenario {
     pub flavor: Flavor,
     /// See [`Options::late_commits`].
     pub late_commits: bool,
+    /// See [`Options::names`].
+    pub names: Option<Naming>,
     /// A mistake that the core makes on purpose.
     pub mutation: Option<Mutation>,
     /// What is done, and when.
@@ -53,6 +55,7 @@ impl Scenario {
             faults_for: options.faults_for,
             flavor: outcome.flavor,
             late_commits: options.late_commits,
+            names: options.names,
             mutation: options.mutation,
             deeds: outcome.deeds.clone(),
             trace: Vec::new(),
@@ -66,6 +69,7 @@ impl Scenario {
             journal,
             flavor: Some(self.flavor),
             late_commits: self.late_commits,
+            names: self.names,
             mutation: self.mutation,
             deeds: Some(self.deeds.clone()),
             ..Options::default()
@@ -84,6 +88,7 @@ impl Scenario {
             faults_for: Duration::ZERO,
             flavor: Flavor::Redis,
             late_commits: false,
+            names: None,
             mutation: None,
             deeds: Vec::new(),
             trace: Vec::new(),
@@ -112,6 +117,12 @@ impl Scenario {
                         flavor(rest).ok_or_else(|| wrong("names an unknown flavor"))?;
                 }
                 "late-commits" => scenario.late_commits = true,
+                "names" => {
+                    scenario.names = Some(
+                        Naming::from_word(rest)
+                            .ok_or_else(|| wrong("must say announced or listed"))?,
+                    );
+                }
                 "mutation" => {
                     let named = Mutation::ALL.into_iter().find(|known| known.name() == rest);
                     scenario.mutation =
@@ -144,6 +155,9 @@ impl Scenario {
         }
         if self.late_commits {
             text += "late-commits\n";
+        }
+        if let Some(naming) = self.names {
+            let _ = writeln!(text, "names {}", naming.word());
         }
         if let Some(mutation) = self.mutation {
             let _ = writeln!(text, "mutation {}", mutation.name());
@@ -229,6 +243,7 @@ mod tests {
             faults_for: Duration::from_secs(60),
             flavor: Flavor::Ledisdb,
             late_commits: true,
+            names: Some(Naming::Listed),
             mutation: Some(Mutation::Hasty),
             deeds: vec![
                 (Duration::from_micros(6_000_001), Deed::Writes(3)),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use failover_core::action::Command;
 use failover_core::addr::Addr;
-use failover_core::event::{CommandId, CommandResult, Event, Health, ProbeSeq, Probed};
+use failover_core::event::{CommandId, CommandResult, Event, ProbeSeq, Probed};
 use failover_core::instance::Facts;
 use failover_core::node::{GroupName, Token};
 use failover_core::time::Time;
@@ -21,6 +21,7 @@ use crate::twin::Twinned;
 
 mod in_flight;
 mod mistake;
+mod replies;
 mod snapshot;
 
 use in_flight::CommandInFlight;
@@ -116,7 +117,7 @@ pub(crate) struct Shell {
     /// The core under test.
     pub(crate) fleet: Twinned,
     group: GroupName,
-    servers: Vec<ServerConnections>,
+    targets: Vec<ServerConnections>,
     next_conn: Conn,
 }
 
@@ -132,40 +133,45 @@ impl Shell {
             snapshots: Vec::new(),
             held: Vec::new(),
         };
-        Self { fleet, group, servers: addrs.iter().map(line).collect(), next_conn: base }
+        Self { fleet, group, targets: addrs.iter().map(line).collect(), next_conn: base }
+    }
+
+    /// The number by which the other functions know an address.
+    pub(crate) fn target(&self, addr: &Addr) -> Option<usize> {
+        self.targets.iter().position(|line| line.addr == *addr)
     }
 
     /// Probes a server. Replaces a probe that was not sent yet.
     pub(crate) fn probe(
         &mut self,
         now: Time,
-        server: usize,
+        target: usize,
         seq: ProbeSeq,
         fresh: bool,
         outputs: &mut Vec<ShellOutput>,
     ) {
-        let line = &mut self.servers[server];
+        let line = &mut self.targets[target];
         let fresh = fresh || line.probe.is_some_and(|(_, fresh)| fresh);
         line.probe = Some((seq, fresh));
-        self.pump(now, server, outputs);
+        self.pump(now, target, outputs);
     }
 
     /// Sends a command to a server.
     pub(crate) fn send_command(
         &mut self,
         now: Time,
-        server: usize,
+        target: usize,
         order: SentCommand,
     ) -> Vec<ShellOutput> {
-        self.servers[server].commands.push_back(order);
+        self.targets[target].commands.push_back(order);
         let mut outputs = Vec::new();
-        self.pump(now, server, &mut outputs);
+        self.pump(now, target, &mut outputs);
         outputs
     }
 
     /// Closes all connections to a server.
-    pub(crate) fn forget(&mut self, server: usize) {
-        let line = &mut self.servers[server];
+    pub(crate) fn forget(&mut self, target: usize) {
+        let line = &mut self.targets[target];
         (line.main, line.fresh, line.probe) = (None, None, None);
     }
 
@@ -173,29 +179,29 @@ impl Shell {
     pub(crate) fn handle_deadline(
         &mut self,
         now: Time,
-        server: usize,
+        target: usize,
         id: CommandId,
     ) -> Vec<ShellOutput> {
         let mut outputs = Vec::new();
-        if let Some(result) = self.servers[server].command(id).map(CommandInFlight::overdue) {
-            self.give_up(now, server, id, result, &mut outputs);
+        if let Some(result) = self.targets[target].command(id).map(CommandInFlight::overdue) {
+            self.give_up(now, target, id, result, &mut outputs);
         }
         outputs
     }
 
     /// The command that is being sent to a server.
-    pub(crate) fn command_in_flight(&self, server: usize, id: CommandId) -> Option<&SentCommand> {
-        self.servers[server].command(id).map(|busy| &busy.order)
+    pub(crate) fn command_in_flight(&self, target: usize, id: CommandId) -> Option<&SentCommand> {
+        self.targets[target].command(id).map(|busy| &busy.order)
     }
 
     /// A command failed the lease check, and was not sent.
-    pub(crate) fn not_sent(&mut self, now: Time, server: usize, id: CommandId) -> Vec<ShellOutput> {
+    pub(crate) fn not_sent(&mut self, now: Time, target: usize, id: CommandId) -> Vec<ShellOutput> {
         let mut outputs = Vec::new();
-        if self.command_in_flight(server, id).is_some() {
+        if self.command_in_flight(target, id).is_some() {
             let why = "the lease ran out".to_owned();
-            self.give_up(now, server, id, CommandResult::NotSent(why), &mut outputs);
+            self.give_up(now, target, id, CommandResult::NotSent(why), &mut outputs);
         }
-        self.pump(now, server, &mut outputs);
+        self.pump(now, target, &mut outputs);
         outputs
     }
 
@@ -203,16 +209,16 @@ impl Shell {
     fn give_up(
         &mut self,
         now: Time,
-        server: usize,
+        target: usize,
         id: CommandId,
         result: CommandResult,
         outputs: &mut Vec<ShellOutput>,
     ) {
-        let snapshots = &mut self.servers[server].snapshots;
+        let snapshots = &mut self.targets[target].snapshots;
         let ended = snapshots.extract_if(.., |snapshot| snapshot.command.order.id == id).next();
         match ended {
             Some(snapshot) => outputs.push(snapshot.command.report(&self.group, result)),
-            None => self.finish_command(now, server, result, outputs),
+            None => self.finish_command(now, target, result, outputs),
         }
     }
 
@@ -220,45 +226,45 @@ impl Shell {
     pub(crate) fn receive(
         &mut self,
         now: Time,
-        server: usize,
+        target: usize,
         reply: ServerMessage,
         outputs: &mut Vec<ShellOutput>,
     ) {
-        let line = &mut self.servers[server];
+        let line = &mut self.targets[target];
         line.snapshots.retain(|snapshot| {
             let Some(result) = snapshot.result(now, &reply) else { return true };
             outputs.push(snapshot.command.report(&self.group, result));
             false
         });
         if line.in_flight.is_none() {
-            self.handle_reply(now, server, reply, outputs);
+            self.handle_reply(now, target, reply, outputs);
         } else if line.main.as_ref().is_some_and(|main| main.conn == reply.conn()) {
-            self.handle_reply_during_command(now, server, reply, outputs);
+            self.handle_reply_during_command(now, target, reply, outputs);
         } else {
             line.held.push(reply);
         }
-        self.pump(now, server, outputs);
+        self.pump(now, target, outputs);
     }
 
-    fn pump(&mut self, now: Time, server: usize, outputs: &mut Vec<ShellOutput>) {
-        if self.servers[server].in_flight.is_some() {
+    fn pump(&mut self, now: Time, target: usize, outputs: &mut Vec<ShellOutput>) {
+        if self.targets[target].in_flight.is_some() {
             return;
         }
-        if let Some((seq, fresh)) = self.servers[server].probe.take() {
-            self.send_probe(now, server, seq, fresh, outputs);
+        if let Some((seq, fresh)) = self.targets[target].probe.take() {
+            self.send_probe(now, target, seq, fresh, outputs);
         }
-        let Some(order) = self.servers[server].commands.pop_front() else { return };
-        let line = &mut self.servers[server];
+        let Some(order) = self.targets[target].commands.pop_front() else { return };
+        let line = &mut self.targets[target];
         if now >= order.deadline {
             line.in_flight = Some(CommandInFlight { order, written: None });
             let why = "its deadline passed while others were sent; the command was not sent";
-            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
+            self.finish_command(now, target, CommandResult::Refused(why.to_owned()), outputs);
             return;
         }
         let warm = line.main.as_ref().and_then(|main| main.last_reply);
         line.in_flight = Some(CommandInFlight { order, written: None });
         if warm.is_some_and(|at| now.since(at) <= WARM_AGE_MAX) {
-            self.write(now, server, outputs);
+            self.write(now, target, outputs);
             return;
         }
         let connect = line.main.is_none();
@@ -276,12 +282,12 @@ impl Shell {
     fn send_probe(
         &mut self,
         now: Time,
-        server: usize,
+        target: usize,
         seq: ProbeSeq,
         fresh: bool,
         outputs: &mut Vec<ShellOutput>,
     ) {
-        let line = &mut self.servers[server];
+        let line = &mut self.targets[target];
         // A connection that is silent for long may have lost its peer.
         let lost = line.fresh.take_if(|fresh| {
             let patience = if fresh.accepted { FRESH_AGE_MAX } else { CONNECT_TIMEOUT };
@@ -312,19 +318,19 @@ impl Shell {
     }
 
     /// Writes the command that is on its way.
-    fn write(&mut self, now: Time, server: usize, outputs: &mut Vec<ShellOutput>) {
-        let line = &mut self.servers[server];
+    fn write(&mut self, now: Time, target: usize, outputs: &mut Vec<ShellOutput>) {
+        let line = &mut self.targets[target];
         let (Some(busy), Some(main)) = (&mut line.in_flight, &line.main) else { return };
         if let Command::Promote { run_id: Some(run_id), .. } = &*busy.order.command
             && main.run_id.as_ref() != Some(run_id)
         {
             let why = "it restarted after it was elected; it was not promoted";
-            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
+            self.finish_command(now, target, CommandResult::Refused(why.to_owned()), outputs);
             return;
         }
         if busy.order.run_id.is_some() && main.run_id != busy.order.run_id {
             let why = "it is another process than the one that this was decided for";
-            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
+            self.finish_command(now, target, CommandResult::Refused(why.to_owned()), outputs);
             return;
         }
         let conn = main.conn;
@@ -333,119 +339,7 @@ impl Shell {
             line.in_flight.take_if(|busy| *busy.order.command == Command::Snapshot)
         {
             line.snapshots.push(Snapshot { conn, command });
-            self.handle_held_replies(now, server, outputs);
-        }
-    }
-
-    /// Something arrives on the connection that carries the command.
-    fn handle_reply_during_command(
-        &mut self,
-        now: Time,
-        server: usize,
-        reply: ServerMessage,
-        outputs: &mut Vec<ShellOutput>,
-    ) {
-        let line = &mut self.servers[server];
-        let Some(busy) = &line.in_flight else { return };
-        let written = busy.written;
-        match reply {
-            ServerMessage::Accepted { .. } => {}
-            ServerMessage::Refused { .. } => {
-                line.main = None;
-                let why = "its host refuses connections; the command was not sent";
-                self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
-            }
-            ServerMessage::Lost { .. } => {
-                let (result, addr) = (busy.broken(), line.addr.clone());
-                line.main = None;
-                self.finish_command(now, server, result, outputs);
-                outputs.push(ShellOutput::Event(Event::Ended { addr }));
-            }
-            ServerMessage::Answer { seq, health, facts, .. } => {
-                let facts = reported_facts(&health, facts);
-                if let Some(main) = &mut line.main {
-                    main.last_reply = Some(now);
-                    main.note_run_id(facts.as_deref());
-                }
-                outputs.push(replied(&line.addr, seq, health, facts));
-                if seq == WARM_UP_SEQ && written.is_none() {
-                    self.write(now, server, outputs);
-                }
-            }
-            ServerMessage::Done { id, done, unwritten, .. } => {
-                if let Some(main) = &mut line.main {
-                    main.last_reply = Some(now);
-                }
-                if busy.order.id == id {
-                    let result = busy.result(now, done, unwritten);
-                    self.finish_command(now, server, result, outputs);
-                }
-            }
-        }
-    }
-
-    /// Handles a reply while no command is in flight.
-    fn handle_reply(
-        &mut self,
-        now: Time,
-        server: usize,
-        reply: ServerMessage,
-        outputs: &mut Vec<ShellOutput>,
-    ) {
-        let line = &mut self.servers[server];
-        let conn = reply.conn();
-        let addr = line.addr.clone();
-        let told =
-            |seq, outcome| ShellOutput::Event(Event::Probed { addr: addr.clone(), seq, outcome });
-        if let Some(main) = line.main.as_mut().filter(|main| main.conn == conn) {
-            match reply {
-                ServerMessage::Answer { seq, health, facts, .. } => {
-                    main.last_reply = Some(now);
-                    line.fresh = None;
-                    let facts = reported_facts(&health, facts);
-                    if is_authenticated(&health) {
-                        main.note_run_id(facts.as_deref());
-                    } else {
-                        line.main = None;
-                    }
-                    outputs.push(replied(&line.addr, seq, health, facts));
-                }
-                ServerMessage::Lost { .. } | ServerMessage::Refused { .. } => {
-                    line.main = None;
-                    outputs.push(ShellOutput::Event(Event::Ended { addr: line.addr.clone() }));
-                }
-                ServerMessage::Accepted { .. } | ServerMessage::Done { .. } => {}
-            }
-            return;
-        }
-        let Some(fresh) = line.fresh.as_mut().filter(|fresh| fresh.conn == conn) else { return };
-        let newest = fresh.newest;
-        match reply {
-            ServerMessage::Accepted { .. } => {
-                fresh.accepted = true;
-                outputs.push(ShellOutput::Event(Event::Accepted { addr: line.addr.clone() }));
-            }
-            ServerMessage::Refused { .. } => {
-                line.fresh = None;
-                let outcome = match line.main {
-                    Some(_) => Probed::Unreachable("the old connection has not ended".to_owned()),
-                    None => Probed::Refused,
-                };
-                outputs.push(told(newest, outcome));
-            }
-            ServerMessage::Lost { .. } => {
-                line.fresh = None;
-                outputs.push(told(newest, Probed::Ended));
-            }
-            ServerMessage::Answer { health, facts, .. } => {
-                line.fresh = None;
-                let facts = reported_facts(&health, facts);
-                let mut main = MainConnection { conn, last_reply: Some(now), run_id: None };
-                main.note_run_id(facts.as_deref());
-                line.main = is_authenticated(&health).then_some(main);
-                outputs.push(replied(&line.addr, newest, health, facts));
-            }
-            ServerMessage::Done { .. } => {}
+            self.handle_held_replies(now, target, outputs);
         }
     }
 
@@ -453,39 +347,23 @@ impl Shell {
     fn finish_command(
         &mut self,
         now: Time,
-        server: usize,
+        target: usize,
         result: CommandResult,
         outputs: &mut Vec<ShellOutput>,
     ) {
-        let line = &mut self.servers[server];
+        let line = &mut self.targets[target];
         let Some(busy) = line.in_flight.take() else { return };
         if matches!(result, CommandResult::Unknown(_)) {
             // Late replies would be mistaken for replies to newer probes.
             outputs.extend(line.main.take().map(|main| ShellOutput::Abort(main.conn)));
         }
         outputs.push(busy.report(&self.group, result));
-        self.handle_held_replies(now, server, outputs);
+        self.handle_held_replies(now, target, outputs);
     }
 
-    fn handle_held_replies(&mut self, now: Time, server: usize, outputs: &mut Vec<ShellOutput>) {
-        for reply in std::mem::take(&mut self.servers[server].held) {
-            self.handle_reply(now, server, reply, outputs);
+    fn handle_held_replies(&mut self, now: Time, target: usize, outputs: &mut Vec<ShellOutput>) {
+        for reply in std::mem::take(&mut self.targets[target].held) {
+            self.handle_reply(now, target, reply, outputs);
         }
     }
-}
-
-/// A server that is busy or refuses the login reports no facts.
-fn reported_facts(health: &Health, facts: Box<Facts>) -> Option<Box<Facts>> {
-    let wordless = matches!(health, Health::Busy(_) | Health::Auth(_));
-    (!wordless).then_some(facts)
-}
-
-/// A login applies to one connection, so a failed login is retried on a new connection.
-fn is_authenticated(health: &Health) -> bool {
-    !matches!(health, Health::Auth(_))
-}
-
-fn replied(addr: &Addr, seq: ProbeSeq, health: Health, facts: Option<Box<Facts>>) -> ShellOutput {
-    let outcome = Probed::Replied { health, facts, socket: None };
-    ShellOutput::Event(Event::Probed { addr: addr.clone(), seq, outcome })
 }

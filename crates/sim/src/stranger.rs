@@ -55,6 +55,7 @@ impl Stranger {
                 if self.conns.contains(conn) {
                     let (conn, seq, facts) = (*conn, *seq, Box::new(self.facts(*asked_at)));
                     out.push(Effect::Reply(ServerMessage::Answer {
+                        socket: None,
                         conn,
                         seq,
                         health: Health::Fine,

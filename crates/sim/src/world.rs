@@ -1,31 +1,24 @@
 //! The simulated world: virtual time, three servers, their clients, a broker and its nodes. All
 //! randomness comes from the seed.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
-use failover_core::event::{CommandId, CommandResult, Event, GroupSpec, Request};
-use failover_core::fleet::Policies;
-use failover_core::instance::Flavor;
+use failover_core::event::{CommandId, CommandResult, Event};
 use failover_core::node::{GroupName, Token};
-use failover_core::policy::Policy;
 use failover_core::record::GroupEntry;
 use failover_core::time::Time;
 use failover_core::view::GroupView;
 use fastrand::Rng;
 
-use crate::clients::{Aim, ModelClients};
+use crate::clients::ModelClients;
 use crate::deed::{Deed, Timed};
 use crate::invariants::{Invariants, Reachability, Violation, liveness};
 use crate::journal::RunLog;
 use crate::model_broker::{ModelBroker, ModelProposal, ProposalOutcome};
-use crate::model_redis::{
-    Effect, Message, ModelRole, ProcessState, Server, ServerMessage, Settings, changes_role,
-};
+use crate::model_redis::{Effect, Message, ProcessState, Server, ServerMessage, changes_role};
 use crate::network::{ModelNetwork, Place};
 use crate::shell::{DriverMistake, SentCommand, ShellOutput};
-use crate::{Options, SERVERS, flavor_of};
 
 mod agenda;
 mod ailments;
@@ -41,20 +34,19 @@ mod node;
 mod operators;
 mod pace;
 mod role_name;
+mod routes;
+mod setup;
 mod strangers;
 mod timed_faults;
 
 use agenda::Agenda;
-use drawn::{capacity, draw_hook_events, draw_policy, draw_rules, draw_servers};
 use node::ModelNode;
 use role_name::RoleName;
+use routes::Routes;
 use strangers::Strangers;
 
 /// How long the group must have been healthy to count as settled.
 const SETTLED_FOR: Duration = Duration::from_secs(3);
-
-/// One run in this many writes its journal and replays it.
-const TWIN_SEEDS: u64 = 500;
 
 /// Something that will happen.
 #[derive(Debug)]
@@ -91,7 +83,7 @@ enum NodeInput {
     /// A reply of a server.
     Reply { server: usize, reply: ServerMessage },
     /// A command's deadline passes.
-    Overdue { server: usize, id: CommandId },
+    Overdue { target: usize, id: CommandId },
     /// A command that was relayed through another node got no answer.
     Unanswered { id: CommandId },
     /// Another node answered for a command.
@@ -99,7 +91,7 @@ enum NodeInput {
     /// Another node asks what this one sees.
     PeerQuery { by: usize, token: Token, asked_at: Time },
     /// The leader wants a command sent.
-    Relay { order: SentCommand, server: usize },
+    Relay { order: SentCommand, target: usize },
 }
 
 /// The counters of a run.
@@ -152,6 +144,8 @@ pub struct World {
     /// The unrelated servers that have the addresses of dead servers.
     strangers: Strangers,
     role_name: RoleName,
+    /// Set if the servers are known by names.
+    routes: Option<Routes>,
     /// The generator for the cuts of [`Options::cut_leader`], if the run has them.
     cut_rng: Option<Rng>,
     network: ModelNetwork,
@@ -181,120 +175,6 @@ pub struct World {
 }
 
 impl World {
-    /// Creates a healthy group that is guarded from the start.
-    pub fn new(seed: u64, options: &Options) -> Self {
-        let mut rng = Rng::with_seed(seed);
-        let started = Time::from_millis(1_000_000_000);
-        let group = GroupName::new("g").unwrap_or_else(|why| panic!("{why}"));
-        let addrs: Vec<Addr> = (0..SERVERS)
-            .map(|index| {
-                Addr::new(&format!("10.0.0.{}", index + 1), 6379)
-                    .unwrap_or_else(|why| panic!("{why}"))
-            })
-            .collect();
-        let banned = rng.usize(..SERVERS);
-        let priority = |rng: &mut Rng, index: usize| match rng.u8(..10) {
-            // At most one server gets priority 0, so that another one can be promoted.
-            0 if options.draw && index == banned => 0,
-            1 | 2 if options.draw => 50,
-            _ => 100,
-        };
-        // Either so small that a replica is often too far behind for a partial resync, or the default of real servers.
-        let backlog_bytes_max = match rng.u8(..4) {
-            0 if options.draw => rng.u64(500..20_000),
-            _ => Settings::default().backlog_bytes_max,
-        };
-        let flavor = flavor_of(seed, options);
-        let rewrites = !options.read_only_config;
-        let settings = Settings { flavor, backlog_bytes_max, rewrites, ..Settings::default() };
-        let mut servers: Vec<Server> = (0..SERVERS)
-            .map(|index| {
-                let id = rng.u64(..);
-                let drawn = priority(&mut rng, index);
-                // LedisDB always reports the same priority, and has no setting by which replicas fence their master.
-                let priority = if flavor == Flavor::Ledisdb { settings.priority } else { drawn };
-                let part = if index == 0 { ModelRole::Master } else { ModelRole::Replica(0) };
-                let settings = Settings { priority, ..settings };
-                Server::new(index, &addrs, part, settings, started, id)
-            })
-            .collect();
-        let drawn = draw_policy(&mut rng);
-        let mut policy =
-            options.policy.clone().unwrap_or(if options.draw { drawn } else { Policy::default() });
-        if options.draw && options.policy.is_none() {
-            draw_servers(seed, &mut servers);
-            draw_rules(seed, &mut policy, &addrs);
-        }
-        options.set_mistake(&mut policy);
-        let aim = if options.draw && rng.u8(..4) == 0 { Aim::Everyone } else { Aim::Recorded };
-        let drawn = if options.draw && rng.bool() { 3 } else { 1 };
-        let count = options.nodes.unwrap_or(drawn);
-        let policies = Policies {
-            default: policy.clone(),
-            told: if options.draw { draw_hook_events(seed) } else { BTreeSet::new() },
-            room: Some(capacity()),
-            ..Policies::default()
-        };
-        let has_twin = options.draw && seed.is_multiple_of(TWIN_SEEDS);
-        let nodes: Vec<ModelNode> = (0..count)
-            .map(|index| ModelNode::new(index, &policies, has_twin, &group, &addrs, started))
-            .collect();
-        let mut world = Self {
-            started,
-            now: started,
-            network: ModelNetwork::new(&mut rng, SERVERS),
-            rng,
-            fault_rng: Rng::with_seed(seed ^ 0xfa7e),
-            rare_rng: Rng::with_seed(seed ^ 0x85f4),
-            rarest_rng: Rng::with_seed(seed ^ 0xa9a7),
-            recovery_rng: Rng::with_seed(seed ^ 0x3e5c),
-            plan: options.deeds.clone(),
-            has_fixed_deeds: options.deeds.is_some(),
-            deeds: Vec::new(),
-            manual_changes: 0,
-            changed_by_hand: vec![false; SERVERS],
-            forgotten: vec![false; SERVERS],
-            requests: 1,
-            agenda: Agenda::new(),
-            group: group.clone(),
-            servers,
-            strangers: Strangers::draw(seed, flavor, options.draw),
-            role_name: RoleName::draw(seed, options.draw),
-            cut_rng: (options.cut_leader && count > 1).then(|| Rng::with_seed(seed ^ 0xc071)),
-            broker: ModelBroker::new(nodes.len(), options.late_commits),
-            recorded: None,
-            nodes,
-            stuck: Vec::new(),
-            clients: ModelClients::new(aim),
-            spare_effects: Vec::new(),
-            spare_outputs: Vec::new(),
-            wrong: options.wrong,
-            fenced: policy.fence().is_some() && flavor != Flavor::Ledisdb,
-            hooks: hooks::ModelHooks::new(seed, options.draw),
-            journal: RunLog::new(started, options),
-            trace: Vec::new(),
-            invariants: Invariants::new(started, &policy, count),
-            reachability: Reachability::new(SERVERS, started, policy.max_down_time),
-            violation: None,
-            counts: Counts::default(),
-            in_fault_phase: false,
-            round: 0,
-            addrs,
-        };
-        for server in 0..SERVERS {
-            world.schedule_cron(server);
-        }
-        world.schedule_after(Duration::from_millis(1), WorldEvent::Write);
-        for node in 0..count {
-            world.restore_record(node);
-        }
-        world.heartbeat();
-        let spec =
-            GroupSpec { name: Some(group), master: world.addrs[0].clone(), replicas: Vec::new() };
-        world.tell_leader(Event::Request { id: 1, request: Request::Add(vec![spec]) });
-        world
-    }
-
     /// The committed entry of the group.
     ///
     /// # Panics
@@ -431,8 +311,10 @@ impl World {
                     return;
                 }
                 // A connection attempt fails if its answer is lost.
-                let connects = matches!(message, Message::Probe { connect: true, .. });
-                if connects && self.network.is_cut(Place::Server(server), from) {
+                if let Message::Probe { connect: true, conn, .. } = message
+                    && (self.network.is_cut(Place::Server(server), from)
+                        || self.has_left(server, conn))
+                {
                     return;
                 }
                 // Only a command that changes the role, and is not refused, overrides a manual role change.
@@ -476,7 +358,10 @@ impl World {
     }
 
     fn index(&self, addr: &Addr) -> Option<usize> {
-        self.addrs.iter().position(|known| known == addr)
+        self.addrs
+            .iter()
+            .position(|known| known == addr)
+            .or_else(|| self.name_service()?.holder_of(addr))
     }
 
     fn schedule_cron(&mut self, server: usize) {

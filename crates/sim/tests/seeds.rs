@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use failover_sim::{DriverMistake, Options, on_all_cores, run};
+use failover_sim::{DriverMistake, Naming, Options, on_all_cores, run};
 
 fn short() -> Options {
     Options { faults_for: Duration::from_secs(120), ..Options::default() }
@@ -40,6 +40,20 @@ fn seeds_hold_when_proposals_are_committed_after_their_outcome_was_unknown() {
 fn seeds_hold_when_the_leader_is_cut_off_from_servers() {
     let options = Options { cut_leader: true, ..Options::default() };
     assert_no_violation((0..40).chain([3558, 9134]), &options, "--cut-leader");
+}
+
+/// In seeds 139, 146 and 190 a node starts while a name leads to another server. In seed 640 an address is passed on while
+/// the node is stopped.
+#[test]
+fn seeds_hold_when_servers_that_announce_their_names_change_addresses() {
+    let options = Options { names: Some(Naming::Announced), ..Options::default() };
+    assert_no_violation((0..40).chain([139, 146, 190, 640]), &options, "--names announced");
+}
+
+#[test]
+fn seeds_hold_when_servers_with_listed_names_change_addresses() {
+    let options = Options { names: Some(Naming::Listed), ..Options::default() };
+    assert_no_violation(0..40, &options, "--names listed");
 }
 
 #[test]

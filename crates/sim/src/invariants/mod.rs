@@ -11,7 +11,7 @@ use failover_core::time::Time;
 
 use crate::clients::ClientWrites;
 use crate::model_redis::Server;
-use crate::names::server_by_name;
+use crate::names::{Naming, server_by_name};
 use crate::stranger::Stranger;
 
 pub(crate) mod best_promoted;
@@ -22,6 +22,7 @@ pub(crate) mod decided_first;
 pub(crate) mod enough_memory;
 pub(crate) mod fenced_out;
 pub(crate) mod hands_off;
+pub(crate) mod kept_names;
 pub(crate) mod kept_writes;
 pub(crate) mod last_copy;
 pub(crate) mod liveness;
@@ -37,7 +38,7 @@ pub(crate) mod true_master;
 pub(crate) use reachability::Reachability;
 
 /// The names and descriptions of all invariants.
-pub const ALL: [(&str, &str); 19] = [
+pub const ALL: [(&str, &str); 20] = [
     ("one-promotion", "each epoch is used once, and at most one replica is promoted in it"),
     ("quorum", "an automatic promotion requires that a majority recently reported the master down"),
     ("current-term", "no command is decided or written after its leader's term has ended"),
@@ -53,6 +54,7 @@ pub const ALL: [(&str, &str); 19] = [
         "a server with too little memory replaces no healthy master, and a dead one only if no other is as good",
     ),
     ("no-false-alarm", "a healthy or briefly silent master is not replaced automatically"),
+    ("kept-names", "a server that is known by its host name stays in the group under that name"),
     ("kept-writes", "only faults and operators lose acknowledged writes; a switchover never does"),
     (
         "last-copy",
@@ -124,6 +126,7 @@ pub(crate) struct Truth<'a> {
     /// The unrelated servers that have the addresses of dead servers.
     pub(crate) strangers: &'a [Option<Stranger>],
     pub(crate) addrs: &'a [Addr],
+    pub(crate) naming: Option<Naming>,
     pub(crate) entry: Option<&'a GroupEntry>,
     /// The recorded master.
     pub(crate) recorded: Option<usize>,
@@ -242,17 +245,21 @@ impl Invariants {
         self.one_promotion.observe(seen, truth).map_err(named("one-promotion"))?;
         current_term::observe(seen, truth).map_err(named("current-term"))?;
         self.quorum.observe(seen, truth).map_err(named("quorum"))?;
-        others_untouched::observe(seen, truth).map_err(named("others-untouched"))?;
+        kept_names::observe(seen, truth).map_err(named("kept-names"))?;
         hands_off::observe(seen, truth).map_err(named("hands-off"))?;
-        decided_first::observe(seen, truth).map_err(named("decided-first"))?;
-        self.best_promoted.observe(seen, truth).map_err(named("best-promoted"))?;
-        enough_memory::observe(seen, truth).map_err(named("enough-memory"))?;
-        self.no_false_alarm.observe(seen, truth).map_err(named("no-false-alarm"))?;
+        // These need each instance to be one server. Without announced names, the nodes cannot know that a name is outdated.
+        if truth.naming != Some(Naming::Listed) {
+            others_untouched::observe(seen, truth).map_err(named("others-untouched"))?;
+            decided_first::observe(seen, truth).map_err(named("decided-first"))?;
+            self.best_promoted.observe(seen, truth).map_err(named("best-promoted"))?;
+            enough_memory::observe(seen, truth).map_err(named("enough-memory"))?;
+            self.no_false_alarm.observe(seen, truth).map_err(named("no-false-alarm"))?;
+            self.true_master.observe(seen, truth).map_err(named("true-master"))?;
+            last_copy::observe(seen, truth).map_err(named("last-copy"))?;
+            self.one_master.observe(seen, truth).map_err(named("one-master"))?;
+            self.fenced_out.observe(seen, truth).map_err(named("fenced-out"))?;
+        }
         self.kept_writes.observe(seen, truth).map_err(named("kept-writes"))?;
-        self.true_master.observe(seen, truth).map_err(named("true-master"))?;
-        last_copy::observe(seen, truth).map_err(named("last-copy"))?;
-        self.one_master.observe(seen, truth).map_err(named("one-master"))?;
-        self.fenced_out.observe(seen, truth).map_err(named("fenced-out"))?;
         bounded_state::observe(seen, truth).map_err(named("bounded-state"))?;
         self.bounded_work.observe(seen, truth).map_err(named("bounded-work"))
     }

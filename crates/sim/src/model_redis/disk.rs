@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use failover_core::addr::Addr;
 use failover_core::time::Time;
 
 use super::ledisdb::LedisdbState;
 use super::{Effect, MasterLink, Message, ModelRole, ProcessState, Server, Settings, StoredWrite};
+use crate::names::name_of;
 
 /// What a new process finds on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,21 @@ impl Server {
         self.file.settings.rewrites = false;
         self.by_name = true;
         self.file.by_name = true;
+    }
+
+    /// The server is registered by its host name, and starts with that of its master.
+    pub(crate) fn use_names(&mut self) {
+        (self.addr, self.by_name, self.file.by_name) = (name_of(self.index), true, true);
+    }
+
+    /// Sets the addresses of all servers. A replica that was given its master's address goes along to the new one.
+    pub(crate) fn set_peers(&mut self, addrs: &[Addr]) {
+        self.addrs = addrs.to_vec();
+    }
+
+    /// When the present process started.
+    pub(crate) fn started_at(&self) -> Time {
+        self.began.1
     }
 
     /// Whether the server starts with its master's host name.

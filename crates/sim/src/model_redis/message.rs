@@ -1,8 +1,10 @@
 //! The messages that a model server receives, and the effects that it emits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::action::Command;
+use failover_core::addr::Addr;
 use failover_core::event::{CommandId, Health, ProbeSeq};
 use failover_core::instance::Facts;
 use failover_core::time::Time;
@@ -143,6 +145,8 @@ pub(crate) enum ServerMessage {
         seq: ProbeSeq,
         health: Health,
         facts: Box<Facts>,
+        /// The address that a host name has led to. The world adds it on arrival.
+        socket: Option<Arc<Addr>>,
     },
     /// The result of a command: success, or the server's error.
     Done {

@@ -93,7 +93,11 @@ impl Server {
                 | ProbeFault::TooManyFiles => Health::Auth(NOAUTH.to_owned()),
             };
             let facts = Box::new(self.facts(now, asked_at));
-            self.send_reply(now, ServerMessage::Answer { conn, seq, health, facts }, out);
+            self.send_reply(
+                now,
+                ServerMessage::Answer { conn, seq, health, facts, socket: None },
+                out,
+            );
             return true;
         }
         if let Message::Command { conn, id, .. } = *message

@@ -27,7 +27,7 @@ const READ_AFTER: Duration = Duration::from_millis(1_200);
 impl Server {
     /// Where it listens.
     pub fn addr(&self) -> &Addr {
-        &self.addrs[self.index]
+        &self.addr
     }
 
     /// What its process is doing.
@@ -193,7 +193,7 @@ impl Server {
             facts.keys = u64::try_from(self.data.len()).ok();
         }
         let health = self.health();
-        self.send_reply(now, ServerMessage::Answer { conn, seq, health, facts }, out);
+        self.send_reply(now, ServerMessage::Answer { conn, seq, health, facts, socket: None }, out);
     }
 
     /// What it answers to `PING`.

@@ -33,6 +33,7 @@ impl World {
             servers: &self.servers,
             strangers: &self.strangers.at,
             addrs: &self.addrs,
+            naming: self.naming(),
             entry: agreed.map(|group| &*group.entry),
             recorded: self.recorded,
             written: self.clients.written(),

@@ -86,6 +86,11 @@ impl World {
     }
 
     pub(super) fn send_between_servers(&mut self, from: usize, to: usize, message: Message) {
+        if let Message::Psync { link, .. } = message
+            && self.has_outdated_name(Place::Server(from), to)
+        {
+            return self.send_to_self(from, Duration::from_micros(200), Message::Rejected { link });
+        }
         let at = match &message {
             // The end of a connection overtakes the data that was not sent yet, so that data is
             // lost.

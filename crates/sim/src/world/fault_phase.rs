@@ -90,11 +90,12 @@ impl World {
             let done = done.into_iter().map(|(wait, what)| (wait + later, what));
             deeds.extend(done.map(|(wait, what)| (wait, Deed::Operation(what))));
         }
+        let moves = self.draw_moves(&deeds);
         for (wait, deed) in deeds {
             self.schedule_after(wait, WorldEvent::Due { deed, round, drawn: true });
         }
         let besides = self.draw_rare(&scene);
-        let rare = besides.into_iter().chain(self.draw_rarest(&scene));
+        let rare = besides.into_iter().chain(moves).chain(self.draw_rarest(&scene));
         let rare = rare.chain(self.draw_stranger(&scene)).chain(self.draw_role_name(recorded));
         let cuts = self.cut_rng.iter_mut().flat_map(|rng| faults::draw_leader_cut(rng, &scene));
         let rare = rare.chain(cuts.map(|(wait, fault)| (wait, Deed::Fault(fault))));

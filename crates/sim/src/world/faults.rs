@@ -36,6 +36,8 @@ impl World {
             Fault::SlowNode(..) => true,
             Fault::Ail(whom, ailment) => self.can_apply_ailment(whom, ailment),
             Fault::MoveName(server) => self.can_move_name(server),
+            Fault::Move(server, address) => self.can_move(server, address),
+            Fault::RefreshNames(host) => self.outdated_hosts().any(|other| other == host),
             Fault::Cut(from, to) => !self.network.is_cut(from, to),
             Fault::Heal(from, to) => self.network.is_cut(from, to),
         };
@@ -72,6 +74,8 @@ impl World {
             }
             Fault::Ail(whom, ailment) => self.apply_ailment(whom, ailment),
             Fault::MoveName(server) => self.move_name(server),
+            Fault::Move(server, address) => self.move_server(server, address),
+            Fault::RefreshNames(host) => self.refresh_names(host),
             Fault::Cut(from, to) => self.network.cut(from, to),
             Fault::Heal(from, to) => {
                 self.network.heal(from, to);
@@ -122,7 +126,11 @@ impl World {
         for server in 0..SERVERS {
             let runs = self.servers[server].is_serving();
             let seen: Vec<bool> = (0..self.nodes.len())
-                .map(|node| runs && up(node) && joined(node, server))
+                .map(|node| {
+                    runs && up(node)
+                        && joined(node, server)
+                        && !self.has_outdated_name(Place::Node(node), server)
+                })
                 .collect();
             self.reachability.note_server(server, self.now, &seen);
         }
@@ -134,6 +142,7 @@ impl World {
             self.network.cuts().map(|(from, to)| Fault::Heal(from, to)).collect();
         remedies.extend(self.ailment_recoveries());
         remedies.extend(self.name_recovery());
+        remedies.extend(self.outdated_hosts().map(Fault::RefreshNames));
         for index in 0..SERVERS {
             match self.servers[index].running() {
                 ProcessState::Up => {}

@@ -3,24 +3,28 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use failover_core::action::{Action, Command};
+use failover_core::action::Action;
 use failover_core::addr::Addr;
 use failover_core::event::{CommandId, CommandResult, Event, Probed};
 use failover_core::fleet::Policies;
 use failover_core::node::{GroupName, NodeId, Token};
+use failover_core::own_names::OwnNames;
 use failover_core::time::Time;
 
 use super::pace::Pace;
+use super::routes::NameState;
 use super::{NodeInput, World, WorldEvent};
+use crate::SERVERS;
 use crate::faults::Clock;
 use crate::invariants::Observation;
 use crate::journal;
-use crate::model_redis::{Message, ProcessState, ServerMessage, conn_base};
-use crate::network::{NetworkChannel, Place};
-use crate::shell::{DriverMistake, SentCommand, Shell, ShellOutput};
+use crate::model_redis::{ProcessState, conn_base};
+use crate::network::Place;
+use crate::shell::{DriverMistake, SentCommand, Shell};
 use crate::twin::{divergence, twinned};
 
 mod commands;
+mod connections;
 
 /// How often in a row the core may ask to be woken at once before that counts as a loop.
 const WAKES_AT_ONCE_MAX: u32 = 20;
@@ -36,6 +40,8 @@ pub(super) struct ModelNode {
     /// The process number, which grows with each restart.
     pub(super) life: u32,
     pub(super) shell: Shell,
+    pub(super) own_names: OwnNames,
+    pub(super) name_states: [NameState; SERVERS],
     /// The node's clock and the speed of its loop.
     pub(super) pace: Pace,
     /// The next timeout of the core, cached because every step of the world reads it.
@@ -72,6 +78,8 @@ impl ModelNode {
         Self {
             running: ProcessState::Up,
             life: 0,
+            own_names: OwnNames::default(),
+            name_states: [NameState::Unheard; SERVERS],
             shell: shell(&id, policies, has_twin, group, addrs, conn_base(index, 0)),
             pace: Pace::new(now, Clock::default()),
             due_at: None,
@@ -158,10 +166,10 @@ impl World {
                 self.pass_to_core(node, event);
             }
             NodeInput::Reply { server, reply } => self.handle_reply(node, server, reply),
-            NodeInput::Overdue { server, id } => {
+            NodeInput::Overdue { target, id } => {
                 let local = self.local(node);
-                let outputs = self.nodes[node].shell.handle_deadline(local, server, id);
-                self.handle_shell_outputs(node, server, outputs);
+                let outputs = self.nodes[node].shell.handle_deadline(local, target, id);
+                self.handle_shell_outputs(node, target, outputs);
             }
             NodeInput::Unanswered { id } => {
                 let why = "the other node did not answer".to_owned();
@@ -171,7 +179,7 @@ impl World {
             NodeInput::PeerQuery { by, token, asked_at } => {
                 self.answer_peer(node, by, token, asked_at);
             }
-            NodeInput::Relay { order, server } => self.send_command(node, server, order),
+            NodeInput::Relay { order, target } => self.send_command(node, target, order),
         }
     }
 
@@ -236,6 +244,7 @@ impl World {
         let shell = shell(&old.id, &old.policies, old.has_twin, &old.group, &old.addrs, base);
         let new = &mut self.nodes[node];
         new.shell = shell;
+        (new.own_names, new.name_states) = Default::default();
         new.running = ProcessState::Up;
         new.pace = Pace::new(now, clock);
         new.due_at = None;
@@ -276,6 +285,7 @@ impl World {
         self.journal.note(self.now, || format!("{node} {}", journal::event(&event)));
         self.counts.events += 1;
         let local = self.local(node);
+        self.nodes[node].own_names.note_event(&event);
         self.nodes[node].shell.fleet.handle(local, event);
         self.drain(node);
     }
@@ -306,26 +316,27 @@ impl World {
         self.journal.add_to_digest(|| (node, self.now, &action));
         match action {
             Action::Probe { addr, seq, fresh, .. } => {
-                let Some(server) = self.index(&addr) else {
+                let Some(target) = self.nodes[node].shell.target(&addr) else {
                     self.probe_by_name(node, &addr, seq);
                     return;
                 };
                 let times = if self.wrong == Some(DriverMistake::RepeatProbes) { 500 } else { 1 };
                 for _ in 0..times {
                     if let Err((invariant, sentence)) =
-                        self.invariants.observe_probe(self.now, node, server)
+                        self.invariants.observe_probe(self.now, node, target)
                     {
                         self.record_violation(invariant, sentence);
                     }
                 }
                 let local = self.local(node);
                 let mut outputs = std::mem::take(&mut self.spare_outputs);
-                self.nodes[node].shell.probe(local, server, seq, fresh, &mut outputs);
-                self.handle_shell_outputs(node, server, outputs);
+                self.nodes[node].shell.probe(local, target, seq, fresh, &mut outputs);
+                self.handle_shell_outputs(node, target, outputs);
             }
             Action::Forget { addr } => {
-                if let Some(server) = self.index(&addr) {
-                    self.nodes[node].shell.forget(server);
+                self.nodes[node].own_names.remove(&addr);
+                if let Some(target) = self.nodes[node].shell.target(&addr) {
+                    self.nodes[node].shell.forget(target);
                 }
             }
             Action::Propose { id, token, changes } => self.propose(node, id, token, changes),
@@ -388,104 +399,5 @@ impl World {
     pub(super) fn schedule_for_node(&mut self, node: usize, wait: Duration, what: NodeInput) {
         let life = self.nodes[node].life;
         self.schedule_after(wait, WorldEvent::AtNode { node, life, what });
-    }
-
-    /// Carries out the shell's requests.
-    fn handle_shell_outputs(&mut self, node: usize, server: usize, mut outputs: Vec<ShellOutput>) {
-        let local = self.local(node);
-        for output in outputs.drain(..) {
-            match output {
-                ShellOutput::Send { conn, message } => {
-                    if let Message::Command { id, .. } = &message {
-                        let Some((token, command)) = self.command_if_allowed(node, server, *id)
-                        else {
-                            let more = self.nodes[node].shell.not_sent(local, server, *id);
-                            self.handle_shell_outputs(node, server, more);
-                            continue;
-                        };
-                        let addr = self.addrs[server].clone();
-                        self.observe(&Observation::Sent {
-                            node,
-                            addr: &addr,
-                            command: &command,
-                            token,
-                        });
-                    }
-                    let way = NetworkChannel::ToServer(conn);
-                    let at = self.network.arrival(&mut self.rng, self.now, way, Duration::ZERO);
-                    self.schedule_at(
-                        at,
-                        WorldEvent::AtServer { from: Place::Node(node), server, message },
-                    );
-                }
-                ShellOutput::Abort(conn) => self.stuck.retain(|stuck| {
-                    let WorldEvent::AtServer { message, .. } = stuck else { return true };
-                    // The daemon sends a snapshot on another connection.
-                    !matches!(message, Message::Command { conn: on, command, .. }
-                        if *on == conn && **command != Command::Snapshot)
-                }),
-                ShellOutput::Event(mut event) => {
-                    let at = self.prepare_delivery(node, server, &mut event);
-                    let life = self.nodes[node].life;
-                    self.schedule_at(
-                        at,
-                        WorldEvent::AtNode { node, life, what: NodeInput::Event(event) },
-                    );
-                }
-                ShellOutput::Answer { to, life, id, result } => {
-                    if self.nodes[to].life == life {
-                        self.send_between_nodes(node, to, NodeInput::Answered { id, result });
-                    }
-                }
-            }
-        }
-        self.spare_outputs = outputs;
-    }
-
-    /// Returns when a node receives an event about a server. Urgent events have their own lane, and overtake routine ones.
-    fn prepare_delivery(&mut self, node: usize, server: usize, event: &mut Event) -> Time {
-        self.apply_probe_fault(server, event);
-        let routine = matches!(
-            event,
-            Event::Accepted { .. } | Event::Probed { outcome: Probed::Replied { .. }, .. }
-        );
-        let mut at = self.now;
-        if routine {
-            if self.rng.u8(..20) == 0 {
-                at = at + Duration::from_micros(self.rng.u64(1..500));
-            }
-            at = at.max(self.nodes[node].routine_until);
-            self.nodes[node].routine_until = at;
-        }
-        at
-    }
-
-    fn handle_reply(&mut self, node: usize, server: usize, mut reply: ServerMessage) {
-        if self.wrong == Some(DriverMistake::TurnOffsets)
-            && let ServerMessage::Answer { facts, .. } = &mut reply
-            && !facts.is_master()
-        {
-            facts.offset = 1_000_000_000 - facts.offset;
-        }
-        let local = self.local(node);
-        let mut outputs = std::mem::take(&mut self.spare_outputs);
-        self.nodes[node].shell.receive(local, server, reply, &mut outputs);
-        let last = outputs.pop_if(|output| matches!(output, ShellOutput::Event(_)));
-        self.handle_shell_outputs(node, server, outputs);
-        if let Some(ShellOutput::Event(mut event)) = last {
-            let at = self.prepare_delivery(node, server, &mut event);
-            let life = self.nodes[node].life;
-            // Usually no other event comes first, so this one need not be queued.
-            if at > self.now || self.agenda.next_at().is_some_and(|next| next <= at) {
-                self.schedule_at(
-                    at,
-                    WorldEvent::AtNode { node, life, what: NodeInput::Event(event) },
-                );
-            } else if self.nodes[node].pace.is_slow() {
-                self.at_node(node, life, NodeInput::Event(event));
-            } else {
-                self.pass_to_core(node, event);
-            }
-        }
     }
 }

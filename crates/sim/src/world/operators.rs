@@ -214,7 +214,8 @@ impl World {
         let known =
             self.committed_entry().and_then(|entry| entry.instances.get(&self.addrs[server]));
         let owes = known.is_some_and(|known| known.copy.is_some() || known.abandoned.is_some());
-        follows && !owes && !is.is_ledisdb() && !self.fenced
+        // The name of another server may lead to it, which only shows while both are monitored.
+        follows && !owes && !is.is_ledisdb() && !self.fenced && self.routes.is_none()
     }
 
     fn ask_follower(&mut self, operation: &Operation) {
@@ -365,7 +366,14 @@ impl World {
     fn follow_advice(&mut self) {
         let Some(view) = self.view() else { return };
         let why = view.diagnosis.not_acting_because.unwrap_or_default();
-        if !why.contains("forced failover") && !why.contains("choose the master with a failover") {
+        // A master that was promoted under its address has moved on, and has lost its history in the restart.
+        let is_gone = self.routes.is_some()
+            && self.index(&view.master).is_none()
+            && why.contains("\"force\":true");
+        if !is_gone
+            && !why.contains("forced failover")
+            && !why.contains("choose the master with a failover")
+        {
             return;
         }
         let recorded = self.recorded();
@@ -377,7 +385,7 @@ impl World {
             let addr = &self.addrs[*server];
             view.instances.iter().any(|instance| instance.addr == *addr)
         };
-        let others = (0..self.servers.len()).filter(|server| *server != recorded);
+        let others = (0..self.servers.len()).filter(|server| is_gone || *server != recorded);
         let best = others.filter(guarded).max_by_key(held);
         if let Some(to) = best.filter(|to| self.servers[*to].is_serving()) {
             let (group, to) = (self.group.clone(), Some(self.addrs[to].clone()));
@@ -388,6 +396,16 @@ impl World {
                 dry_run: false,
                 by: None,
             });
+        }
+    }
+
+    /// A replica that died again before its name led to it stays listed under that address.
+    fn forget_left_addresses(&mut self) {
+        let instances = self.committed_entry().into_iter().flat_map(|entry| entry.instances.keys());
+        let left =
+            instances.filter(|_| self.routes.is_some()).find(|addr| self.index(addr).is_none());
+        if let Some(addr) = left.cloned() {
+            self.send_request(Request::Forget { group: self.group.clone(), addr });
         }
     }
 
@@ -410,6 +428,7 @@ impl World {
         if !self.in_fault_phase {
             self.repair_by_hand();
             self.follow_advice();
+            self.forget_left_addresses();
             let ruled: Vec<usize> =
                 (0..self.addrs.len()).filter(|server| self.has_rule(*server)).collect();
             for server in ruled {

@@ -59,7 +59,10 @@ impl World {
 
     /// Whether the address of a server can be given away.
     pub(super) fn can_give_away(&self, server: usize) -> bool {
-        server != self.recorded() && self.strangers.at[server].is_none()
+        // An outdated name of the master could lead there.
+        server != self.recorded()
+            && self.strangers.at[server].is_none()
+            && self.outdated_hosts().next().is_none()
     }
 
     pub(super) fn give_away(&mut self, server: usize, guise: Guise) {

@@ -20,7 +20,10 @@ impl World {
         addr: &Addr,
         order: SentCommand,
     ) {
-        let Some(server) = self.index(addr).or_else(|| self.resolve(addr)) else { return };
+        let Some(target) = self.nodes[node].shell.target(addr).or_else(|| self.resolve(addr))
+        else {
+            return;
+        };
         if self.broker.allows(node, order.token, self.now) {
             let SentCommand { command, token, .. } = &order;
             self.observe(&Observation::Commanded { node, addr, command, token: *token });
@@ -36,7 +39,7 @@ impl World {
         if self.wrong == Some(DriverMistake::PromoteTwice)
             && matches!(*order.command, Command::Promote { .. })
         {
-            let other = (0..SERVERS).find(|index| *index != server && *index != self.recorded());
+            let other = (0..SERVERS).find(|index| *index != target && *index != self.recorded());
             if let Some(other) = other {
                 let command = Command::Promote { run_id: None, at_least: None, fence: None };
                 let command = Box::new(command);
@@ -46,7 +49,7 @@ impl World {
             }
         }
         match via {
-            None => self.send_command(node, server, order),
+            None => self.send_command(node, target, order),
             Some(via) => {
                 let sent_at = self.local(node);
                 self.nodes[node].relayed.insert(order.id, sent_at);
@@ -55,27 +58,27 @@ impl World {
                 self.schedule_for_node(node, wait, NodeInput::Unanswered { id });
                 let by = Some((node, self.nodes[node].life));
                 let order = SentCommand { by, deadline: self.local(via) + wait, ..order };
-                self.send_between_nodes(node, via, NodeInput::Relay { order, server });
+                self.send_between_nodes(node, via, NodeInput::Relay { order, target });
             }
         }
     }
 
-    pub(super) fn send_command(&mut self, node: usize, server: usize, order: SentCommand) {
+    pub(super) fn send_command(&mut self, node: usize, target: usize, order: SentCommand) {
         let local = self.local(node);
         let wait = order.deadline.since(local);
-        self.schedule_for_node(node, wait, NodeInput::Overdue { server, id: order.id });
-        let outputs = self.nodes[node].shell.send_command(local, server, order);
-        self.handle_shell_outputs(node, server, outputs);
+        self.schedule_for_node(node, wait, NodeInput::Overdue { target, id: order.id });
+        let outputs = self.nodes[node].shell.send_command(local, target, order);
+        self.handle_shell_outputs(node, target, outputs);
     }
 
     /// Checks the deadline and the lease right before the write. Returns the token and the command if it may be sent.
     pub(super) fn command_if_allowed(
         &self,
         node: usize,
-        server: usize,
+        target: usize,
         id: CommandId,
     ) -> Option<(Token, Box<Command>)> {
-        let order = self.nodes[node].shell.command_in_flight(server, id)?;
+        let order = self.nodes[node].shell.command_in_flight(target, id)?;
         if self.wrong == Some(DriverMistake::IgnoreLease) {
             return Some((order.token, order.command.clone()));
         }
