@@ -135,8 +135,8 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
             "--minutes, --flavor, --late-commits, --cut-leader, --names and --mutation need --seed or --seeds".to_owned()
         );
     }
-    if names.is_some() && flavor == Some(Flavor::Ledisdb) {
-        return Err("--names has no model of LedisDB".to_owned());
+    if names == Some(Naming::Announced) && flavor == Some(Flavor::Ledisdb) {
+        return Err("LedisDB announces no name: use --names listed".to_owned());
     }
     if shrink && matches!(mistake, Some(Mistake::Driver(_))) {
         return Err(

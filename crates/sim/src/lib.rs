@@ -87,7 +87,7 @@ pub struct Options {
     pub late_commits: bool,
     /// Whether the leader of several nodes is cut off from a server most of the time.
     pub cut_leader: bool,
-    /// If set, the servers are known by host names, and restart at other addresses. Only Redis is modelled so.
+    /// If set, the servers are known by host names, and restart at other addresses. The flavor is then not drawn.
     pub names: Option<Naming>,
     /// A mistake that the driver makes on purpose.
     pub wrong: Option<DriverMistake>,

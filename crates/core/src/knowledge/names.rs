@@ -44,14 +44,14 @@ impl See<'_> {
     pub(crate) fn must_stay_apart(&self, one: &Addr, other: &Addr) -> bool {
         let has_meaning = |name: &Addr| name.socket().is_none() && !self.is_new_name(name);
         let (name, to) = if has_meaning(one) { (one, other) } else { (other, one) };
-        let process = |addr| self.watches.current(addr).map(|facts| &facts.run_id);
+        let both = self.watches.serving(name).zip(self.watches.serving(to));
         let socket = |addr| self.watches.get(addr).and_then(Watch::socket);
         if !has_meaning(name) {
             false
         } else if to.socket().is_some() {
             // Clients would be given the name, which may still be outdated on their hosts.
             *to == self.record.master && !self.was_moved(name, to) && !self.is_settled(to)
-        } else if process(name).is_none() || process(name) != process(to) {
+        } else if !both.is_some_and(|(watch, there)| watch.has_process_of(there)) {
             // One of them was last read before the address was passed on.
             true
         } else {
@@ -108,13 +108,16 @@ impl See<'_> {
             addr.socket().is_none() && instances.get(addr).is_some_and(|known| known.listed)
         };
         let has_listed_names = instances.keys().any(is_listed);
-        let is_promoted = to == master && !there.began_as_master();
+        let is_promoted = to == master
+            && !there.began_as_master()
+            && there.same_process_since() <= self.reign.since();
         // A listed name means one server, and the registered one can only follow the master. The master's own name is an
         // exception, because a master that is alive must not be forgotten.
         let may_move = !has_listed_names || name == master || !is_listed(name) && is_promoted;
-        let ran_beside = watch
-            .former_address()
-            .is_some_and(|left| there.same_process_since() <= left.certain_at);
+        let ran_beside = watch.has_process_of(there)
+            && watch
+                .former_address()
+                .is_some_and(|left| there.same_process_since() <= left.certain_at);
         if to.socket().is_some() {
             let is_about_master = name == master || watch.is_master() || was_master(to);
             return may_move && ran_beside || !has_listed_names && is_about_master;
@@ -122,7 +125,7 @@ impl See<'_> {
         // This node has started after the old master died.
         let follows_failover = is_promoted
             && was_master(name)
-            && [watch, there].iter().all(|watch| watch.previous_position().is_none());
+            && [watch, there].iter().all(|watch| watch.is_first_process());
         may_move && (ran_beside || follows_failover) || self.is_settled(to)
     }
 

@@ -52,6 +52,11 @@ impl Watch {
         self.resolution.at.as_deref()
     }
 
+    /// Whether this node has read only one process under the host name.
+    pub(crate) fn is_first_process(&self) -> bool {
+        self.resolution.interrupted.is_none()
+    }
+
     /// The address that the host name resolved to before its current one.
     pub(crate) fn former_address(&self) -> Option<&FormerAddress> {
         self.resolution.former.as_deref()

@@ -169,6 +169,27 @@ fn the_name_that_was_moved_leaves_the_group_and_not_the_one_whose_server_has_res
     }
 }
 
+#[test]
+fn a_name_follows_the_failover_of_a_node_that_started_after_the_master_died() {
+    let before = group_of_three();
+    let mut desk = Desk::new(&[]);
+    (desk.servers, desk.sockets, desk.histories) =
+        (before.servers, before.sockets, before.histories);
+    desk.servers.retain(|addr, _| *addr == ip(2));
+    desk.commanded = Some(Vec::new());
+    desk.handle(Event::Restored(before.fleet.record().clone()));
+    desk.pass(10);
+    let mut entry =
+        GroupEntry { master: on_host("b"), epoch: 1, saga: None, ..desk.entry().clone() };
+    entry.master_run_id = Some(ip(2).to_string().into());
+    entry.instances.get_mut(&on_host("a")).expect("the old master").was_master = true;
+    desk.servers.insert(ip(2), listing(&[]));
+    desk.commit(&group(), entry);
+    desk.sockets.insert(on_host("a"), ip(2));
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
+}
+
 /// `b` is listed by its name, and does not announce it.
 fn group_with_a_listed_name() -> Desk {
     let mut desk = Desk::new(&[]);

@@ -7,7 +7,6 @@ use failover_core::addr::Addr;
 use failover_core::time::Time;
 
 use super::{Conn, Effect, ModelRole, Server, ServerMessage};
-use crate::names::server_by_name;
 
 const LOADING: &str = "the server answered \"LOADING Redis is loading the dataset in memory\"";
 const UNSUPPORTED: &str = "redis has no such state";
@@ -134,14 +133,13 @@ impl Server {
         if self.loading {
             return Err(LOADING);
         }
-        let by_name = server_by_name(master);
-        let by_addr = || self.addrs.iter().position(|addr| addr == master);
-        let Some(of) = by_name.or_else(by_addr) else { return Ok(()) };
+        let by_name = master.socket().is_none();
+        let Some(of) = self.find_peer(master) else { return Ok(()) };
         if of == self.index || run_id == Some(&*self.run_id_text()) {
             return Err(FOLLOWS_ITSELF);
         }
-        let renamed = self.by_name != by_name.is_some();
-        self.by_name = by_name.is_some();
+        let renamed = self.by_name != by_name;
+        self.by_name = by_name;
         self.follow_server(now, of, renamed, out);
         Ok(())
     }

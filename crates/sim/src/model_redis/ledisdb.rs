@@ -186,7 +186,7 @@ impl Server {
             Command::Fence { .. } => Err(NO_FENCE),
             Command::Relink => Err(NO_RELINK),
             Command::Follow { master, keep, .. } => {
-                let Some(of) = self.addrs.iter().position(|addr| addr == master) else {
+                let Some(of) = self.find_peer(master) else {
                     return Ok(None);
                 };
                 match keep {
@@ -195,6 +195,7 @@ impl Server {
                     Keep::UpTo(_) if self.role == ModelRole::Replica(of) => return Ok(None),
                     Keep::UpTo(_) | Keep::Nothing | Keep::Common => {}
                 }
+                self.by_name = master.socket().is_none();
                 self.slaveof(now, of, *keep == Keep::Nothing, out);
                 Ok(Some(was))
             }
@@ -206,7 +207,8 @@ impl Server {
         match command {
             Command::Promote { .. } => self.slaveof_no_one(now, false, out),
             Command::Follow { master, keep, .. } => {
-                if let Some(of) = self.addrs.iter().position(|addr| addr == master) {
+                if let Some(of) = self.find_peer(master) {
+                    self.by_name = master.socket().is_none();
                     self.slaveof(now, of, *keep == Keep::Nothing, out);
                 }
             }
@@ -431,7 +433,7 @@ impl Server {
                     | MasterLink::Down
                     | MasterLink::Connecting { .. } => down,
                 };
-                Role::Replica { master: self.addrs[of].clone(), link }
+                Role::Replica { master: self.master_addr(of), link }
             }
         };
         Facts {

@@ -13,7 +13,7 @@ use super::{
     Conn, Denial, Disk, Effect, MasterLink, ModelRole, OpenConnection, ProcessState, Server,
     ServerMessage, Settings, StoredWrite,
 };
-use crate::names::name_of;
+use crate::names::{name_of, server_by_name};
 
 /// A master reports no priority, so the default is assumed.
 const PRIORITY_OF_A_MASTER: u32 = 100;
@@ -207,6 +207,21 @@ impl Server {
         }
     }
 
+    /// The server with this name or address.
+    pub(super) fn find_peer(&self, addr: &Addr) -> Option<usize> {
+        server_by_name(addr).or_else(|| self.addrs.iter().position(|known| known == addr))
+    }
+
+    /// What a replica calls its master.
+    pub(super) fn master_addr(&self, of: usize) -> Addr {
+        // The nodes cannot match a name with a LedisDB server that is registered by its address.
+        if self.by_name && !(self.is_ledisdb() && self.addr.socket().is_some()) {
+            name_of(of)
+        } else {
+            self.addrs[of].clone()
+        }
+    }
+
     pub(crate) fn run_id_text(&self) -> Arc<str> {
         hex(self.run_id)
     }
@@ -221,7 +236,7 @@ impl Server {
                 replicas: self.attached.keys().map(|from| self.addrs[*from].clone()).collect(),
             },
             ModelRole::Replica(of) => Role::Replica {
-                master: if self.by_name { name_of(of) } else { self.addrs[of].clone() },
+                master: self.master_addr(of),
                 link: match self.link {
                     MasterLink::Up { last_io } => {
                         Link::Up { last_io_secs: now.since(last_io).as_secs() }
