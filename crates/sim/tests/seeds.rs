@@ -51,12 +51,12 @@ fn seeds_hold_when_servers_that_announce_their_names_change_addresses() {
     assert_no_violation((0..40).chain([139, 146, 190, 640]), &options, "--names announced");
 }
 
-/// In seeds 782 and 1549 the master restarts at an address under which a dead replica is still listed. In those of
-/// LedisDB, an old and a new master get the same address in turn.
+/// In seeds 782 and 1549 the master restarts at an address under which a dead replica is still listed. In seed 2635 a node
+/// cannot probe one of two names of a server. In those of LedisDB, an old and a new master get the same address in turn.
 #[test]
 fn seeds_hold_when_servers_with_listed_names_change_addresses() {
     let options = Options { names: Some(Naming::Listed), ..Options::default() };
-    assert_no_violation((0..40).chain([782, 1549]), &options, "--names listed");
+    assert_no_violation((0..40).chain([782, 1549, 2635]), &options, "--names listed");
     let options = Options { flavor: Some(Flavor::Ledisdb), ..options };
     assert_no_violation([73, 186, 189, 283], &options, "--names listed --flavor ledisdb");
 }

@@ -195,7 +195,7 @@ pub(crate) fn twins(
     None
 }
 
-/// Merges two instances: `goes` becomes another name of `stays`, and of no other instance.
+/// Merges two instances: `goes` becomes another name of `stays`, and of no other instance. If it was the master, `stays` is.
 pub(crate) fn merge_instances(entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
     let twin = entry.instances.remove(goes).unwrap_or_default();
     for known in entry.instances.values_mut() {

@@ -45,7 +45,7 @@ impl See<'_> {
         let has_meaning = |name: &Addr| name.socket().is_none() && !self.is_new_name(name);
         let (name, to) = if has_meaning(one) { (one, other) } else { (other, one) };
         let both = self.watches.serving(name).zip(self.watches.serving(to));
-        let socket = |addr| self.watches.get(addr).and_then(Watch::socket);
+        let socket = |addr| self.watches.get(addr).and_then(Watch::last_address);
         if !has_meaning(name) {
             false
         } else if to.socket().is_some() {

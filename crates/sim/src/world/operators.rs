@@ -145,7 +145,11 @@ impl World {
         let group = self.group.clone();
         let named = |name: &str| GroupName::new(name).unwrap_or_else(|_| group.clone());
         let stranger = Addr::new("10.9.9.9", 6379).unwrap_or_else(|_| self.addrs[0].clone());
-        let master = self.addrs[self.recorded()].clone();
+        let master = match self.routes {
+            // It may be known by its address for a while.
+            Some(_) => self.entry().master.clone(),
+            None => self.addrs[self.recorded()].clone(),
+        };
         // A LedisDB master does not list all its replicas, and this request may come right after the group was removed.
         let is_named = |addr: &&Addr| self.servers[0].is_ledisdb() && **addr != master;
         let replicas: Vec<Addr> = self.addrs.iter().filter(is_named).cloned().collect();

@@ -18,7 +18,7 @@ use crate::network::Place;
 
 #[derive(Debug)]
 pub(super) struct Routes {
-    pub(super) names: NameService,
+    names: NameService,
     naming: Naming,
     connections: BTreeMap<Conn, ConnectionRoute>,
 }
@@ -103,10 +103,9 @@ impl World {
             }
             let announced = if announces { self.addrs[server].host() } else { "" };
             let uptime = self.now.since(self.servers[server].started_at());
-            // This hides a limit of the program: without announced names, a node believes the first server that it finds under the
-            // master's name. That name is then lost in about one run of 250.
+            // This hides a documented limit: without announced names, a node believes the first server that it finds under a
+            // name, and can lose that name.
             let is_hidden = *naming == Naming::Listed
-                && self.recorded == Some(target)
                 && server != target
                 && name_states[target] != NameState::Accepted;
             name_states[target] = NameState::Accepted;
