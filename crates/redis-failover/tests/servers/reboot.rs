@@ -126,7 +126,9 @@ impl Stage {
     /// The power fails.
     fn cut_power(&mut self) {
         let servers = self.group.servers_mut().map(Server::process);
-        let mut all: Vec<&mut Owned> = servers.chain(self.cluster.processes()).collect();
+        // The nodes go first: on a busy machine, a failover fits between two signals.
+        let mut all: Vec<&mut Owned> =
+            self.cluster.processes().into_iter().chain(servers).collect();
         kill9_together(&mut all);
         for node in self.cluster.answering() {
             self.cluster.bury(node);
