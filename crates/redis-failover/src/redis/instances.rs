@@ -134,7 +134,10 @@ impl Instances {
 
     /// Learns the names of instances from an event that changes the record.
     pub(crate) fn note_names(&self, event: &Event) {
-        lock(&self.probe_context.own_names).note_event(event);
+        // Most events are answers of servers, which need no lock.
+        if matches!(event, Event::Restored(_) | Event::Committed { .. }) {
+            lock(&self.probe_context.own_names).note_event(event);
+        }
     }
 
     /// Stops the task of a server and closes its connections.
