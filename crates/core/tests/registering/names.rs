@@ -156,6 +156,18 @@ fn a_named_replica_stays_one_instance_if_its_new_address_is_listed_before_its_na
     }
 }
 
+#[test]
+fn a_master_with_two_addresses_keeps_the_one_that_clients_are_given() {
+    for (master, other) in [(5, 2), (2, 5)] {
+        let mut desk = Desk::new(&[(master, master_of(&[])), (other, master_of(&[]))]);
+        desk.run_ids.insert(addr(other), addr(master).to_string());
+        let spec = GroupSpec { name: None, master: addr(master), replicas: vec![addr(other)] };
+        desk.ask(Request::Add(vec![spec]));
+        desk.pass(3000);
+        assert_eq!(desk.groups(), [(addr(master).to_string(), master, vec![master])]);
+    }
+}
+
 /// Only the name would find the server after a restart at another address.
 #[test]
 fn a_replica_keeps_its_name_whether_that_or_its_address_answers_first() {
