@@ -42,11 +42,10 @@ impl See<'_> {
 
     /// Whether two instances that seem to be one server are not joined yet.
     pub(crate) fn must_stay_apart(&self, one: &Addr, other: &Addr) -> bool {
-        let has_meaning = |name: &Addr| name.socket().is_none() && !self.is_new_name(name);
-        let (name, to) = if has_meaning(one) { (one, other) } else { (other, one) };
+        let (name, to) = if self.is_established_name(one) { (one, other) } else { (other, one) };
         let both = self.watches.serving(name).zip(self.watches.serving(to));
         let socket = |addr| self.watches.get(addr).and_then(Watch::last_address);
-        if !has_meaning(name) {
+        if !self.is_established_name(name) {
             false
         } else if to.socket().is_some() {
             // Clients would be given the name, which may still be outdated on their hosts.
@@ -56,7 +55,7 @@ impl See<'_> {
             true
         } else {
             // One of them may be outdated.
-            has_meaning(to)
+            self.is_established_name(to)
                 && socket(name) == socket(to)
                 && !self.was_moved(name, to)
                 && !self.was_moved(to, name)
@@ -83,6 +82,11 @@ impl See<'_> {
         self.watches
             .get(addr)
             .is_some_and(|watch| self.now.since(watch.same_process_since()) >= NAME_OUTDATED_MAX)
+    }
+
+    /// Whether an instance is a host name that has meant a server before.
+    fn is_established_name(&self, addr: &Addr) -> bool {
+        addr.socket().is_none() && !self.is_new_name(addr)
     }
 
     /// Whether an instance is a host name that has not been seen to mean a server before.
@@ -136,9 +140,8 @@ impl See<'_> {
         pairs.sort_by_key(|(_, to)| self.watches.get(to).map(Watch::same_process_since));
         for (name, to) in pairs {
             let before = self.former_server(entry, name, to);
-            if name.socket().is_none()
+            if self.is_established_name(name)
                 && self.watches.get(name).and_then(Watch::last_address) == Some(to)
-                && !self.is_new_name(name)
                 && !self.was_moved(name, to)
             {
                 merge_instances(entry, name, to);

@@ -308,10 +308,15 @@ pub fn assert_whole(entry: &Value, (old, new, cause): (&str, &str, &str), repoin
 
 /// How often the server got a command that sets or removes its master.
 pub fn times_told(server: &Server) -> u64 {
+    times_called(server, &["replicaof", "slaveof"])
+}
+
+/// How often the server has run these commands, together.
+pub fn times_called(server: &Server, commands: &[&str]) -> u64 {
     let stats = server.info("commandstats");
-    let calls = |name: &str| {
+    let calls = |name| {
         let stat = stats.get(&format!("cmdstat_{name}"))?;
         stat.strip_prefix("calls=")?.split(',').next()?.parse::<u64>().ok()
     };
-    calls("replicaof").unwrap_or(0) + calls("slaveof").unwrap_or(0)
+    commands.iter().filter_map(calls).sum()
 }

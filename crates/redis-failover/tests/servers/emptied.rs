@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use common::scenario::{
-    failovers, guard, on_each_kind, play, settle, wait_for_entry, wait_for_failover,
+    failovers, guard, on_each_kind, play, settle, times_called, wait_for_entry, wait_for_failover,
 };
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, together, wait_until};
 
@@ -63,12 +63,11 @@ fn was_copied_at_once(restarted: &Server) -> bool {
 fn wait_for_gap_in_retries(group: &Group) {
     let mut counts = Vec::new();
     wait_until("all replicas have just acknowledged", PATIENCE, || {
-        let stats = group.master.info("commandstats");
-        let calls: usize = stats["cmdstat_replconf"].split(['=', ',']).nth(1)?.parse().ok()?;
+        let calls = times_called(&group.master, &["replconf"]);
         counts.push((common::now(), calls));
         let (_, before) =
             counts.iter().find(|(at, _)| at.elapsed() < Duration::from_millis(600))?;
-        (calls >= before + group.replicas.len()).then_some(())
+        (calls >= before + group.replicas.len() as u64).then_some(())
     });
 }
 

@@ -6,8 +6,7 @@ pub(crate) fn observe(seen: &Observation<'_>, truth: &Truth<'_>) -> Result<(), S
     let (Observation::Committed { before: Some(before) }, Some(entry)) = (seen, truth.entry) else {
         return Ok(());
     };
-    let kept = truth.addrs.iter().zip(truth.forgotten).filter(|(_, forgotten)| !**forgotten);
-    let lost = kept.map(|(addr, _)| addr).find(|addr| {
+    let lost = truth.addrs.iter().find(|addr| {
         addr.socket().is_none()
             && before.instances.contains_key(addr)
             && !entry.instances.contains_key(addr)

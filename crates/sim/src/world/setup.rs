@@ -39,12 +39,11 @@ impl World {
         let started = Time::from_millis(1_000_000_000);
         let group = GroupName::new("g").unwrap_or_else(|why| panic!("{why}"));
         let has_names = options.names.is_some();
-        let addrs: Vec<Addr> =
-            (0..SERVERS).map(if has_names { name_of } else { ip_address }).collect();
-        let beside_names = (0..ADDRESSES).filter(|_| has_names).map(ip_address);
-        let targets: Vec<Addr> = addrs.iter().cloned().chain(beside_names).collect();
         let flavor = flavor_of(seed, options);
         let mut servers = start_servers(&mut rng, options, flavor, started);
+        let addrs: Vec<Addr> = servers.iter().map(Server::addr).cloned().collect();
+        let beside_names = (0..ADDRESSES).filter(|_| has_names).map(ip_address);
+        let targets: Vec<Addr> = addrs.iter().cloned().chain(beside_names).collect();
         let drawn = draw_policy(&mut rng);
         let mut policy =
             options.policy.clone().unwrap_or(if options.draw { drawn } else { Policy::default() });
