@@ -15,7 +15,7 @@ use failover_core::action::Action;
 use failover_core::event::{Answer, CommandResult, Event, ProposalId, RequestId};
 use failover_core::journal::Recorded;
 use failover_core::node::{GroupName, Leadership, NodeId, Token};
-use failover_core::notice::Notice;
+use failover_core::notice::{Notice, What};
 use failover_core::record::{Change, Kind, Occurrence, Phase};
 use failover_core::time::Time;
 use std::sync::Arc;
@@ -364,7 +364,12 @@ impl Driver {
                 Action::Tell { group, token, occurrence } => {
                     round.deferred.push(DeferredMessage::Occurrence(group, token, occurrence));
                 }
-                Action::Publish(notice) => round.deferred.push(DeferredMessage::Notice(*notice)),
+                Action::Publish(notice) => {
+                    if let What::MasterChanged { old_master, .. } = &notice.what {
+                        self.instances.note_replaced(old_master);
+                    }
+                    round.deferred.push(DeferredMessage::Notice(*notice));
+                }
                 Action::Answer { id, answer } => {
                     round.deferred.push(DeferredMessage::Answer(id, answer));
                 }

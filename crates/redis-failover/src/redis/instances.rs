@@ -140,6 +140,13 @@ impl Instances {
         }
     }
 
+    /// Follows the host name of a master that was replaced, in case it is moved to the new one.
+    pub(crate) fn note_replaced(&self, master: &Addr) {
+        if let Some(number) = self.index_by_addr.get(master) {
+            self.all[*number].task.name_check.repeat(master, &self.probe_context);
+        }
+    }
+
     /// Stops the task of a server and closes its connections.
     pub(crate) fn forget(&mut self, addr: &Addr) {
         if let Some(number) = self.index_by_addr.remove(addr) {

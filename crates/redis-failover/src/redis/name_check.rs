@@ -2,11 +2,13 @@
 //!
 //! The address may have come from an outdated answer, kept by this node or by a name server, and containers pass addresses on
 //! within seconds. So when a new process answers, the name is looked up again until every cache has expired. After that the
-//! node stays with the process for as long as it answers, wherever the name leads.
+//! node stays with the process for as long as it answers, wherever the name leads. Only when a master is replaced does the
+//! check start again, because its name may now be moved to the new one.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::event::Event;
@@ -16,13 +18,16 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::context::ProbeContext;
 use super::dial::connect_first;
+use super::dialogue::Dialogue;
 use super::info::ServerInfo;
+use crate::mutex::lock;
 use crate::resolve::{LOOKUP_INTERVAL, Resolver};
 
-/// The check of one name. It runs in the background until it is dropped.
-#[derive(Default)]
-pub(super) struct NameCheck(Option<CheckedProcess>);
+/// The check of one name. Clones share it, and it runs in the background until the last one is dropped.
+#[derive(Clone, Debug, Default)]
+pub(super) struct NameCheck(Arc<Mutex<Option<CheckedProcess>>>);
 
+#[derive(Debug)]
 struct CheckedProcess {
     socket: SocketAddr,
     run_id: Option<Arc<str>>,
@@ -34,22 +39,73 @@ struct CheckedProcess {
 impl NameCheck {
     /// Notes which server has accepted a new connection at `socket`; `None`: it has not identified itself.
     pub(super) fn note_connection(
-        &mut self,
+        &self,
         addr: &Addr,
         socket: SocketAddr,
         server: Option<&ServerInfo>,
         context: &Arc<ProbeContext>,
     ) {
         let run_id = server.and_then(|server| server.run_id.clone());
-        let last = self.0.as_ref().filter(|last| last.run_id == run_id);
+        let mut checked = lock(&self.0);
+        let last = checked.as_ref().filter(|last| last.run_id == run_id);
         if addr.socket().is_some() || last.is_some_and(|last| last.covers(socket)) {
             return;
         }
         // A name may alternate between several addresses of one process.
         let is_certain = run_id.is_some() && last.is_some_and(|last| last.socket != socket);
-        let is_certain = Arc::new(AtomicBool::new(is_certain));
         let uptime = server.map(|server| server.uptime).unwrap_or_default();
-        let certain_at = Instant::now() + NAME_OUTDATED_MAX.saturating_sub(uptime);
+        let doubt = (!is_certain).then(|| NAME_OUTDATED_MAX.saturating_sub(uptime));
+        *checked = Some(CheckedProcess::start(addr, socket, run_id, doubt, context));
+    }
+
+    /// Checks a connection that was opened for a command. The error says why it must not be used.
+    pub(super) fn admit(
+        &self,
+        addr: &Addr,
+        dialogue: &Dialogue,
+        context: &Arc<ProbeContext>,
+    ) -> Result<(), String> {
+        if let Some(other) = self.other_instance(addr, dialogue, context) {
+            return Err(format!("its name is outdated, and leads to {other}"));
+        }
+        self.note_connection(addr, dialogue.socket(), dialogue.server(), context);
+        Ok(())
+    }
+
+    /// Checks the name as if its process were new.
+    pub(super) fn repeat(&self, addr: &Addr, context: &Arc<ProbeContext>) {
+        let mut checked = lock(&self.0);
+        *checked = checked.take().map(|CheckedProcess { socket, run_id, .. }| {
+            CheckedProcess::start(addr, socket, run_id, Some(NAME_OUTDATED_MAX), context)
+        });
+    }
+
+    /// Returns the instance that a new connection has led to instead, if its server announces the name of one.
+    pub(super) fn other_instance(
+        &self,
+        addr: &Addr,
+        dialogue: &Dialogue,
+        context: &ProbeContext,
+    ) -> Option<Addr> {
+        let (host, server) = dialogue.announced_host.as_ref().zip(dialogue.server())?;
+        let other = lock(&context.own_names).identify(addr, host, server.uptime)?;
+        context.resolver.mark_stale(addr);
+        *lock(&self.0) = None;
+        Some(other)
+    }
+}
+
+impl CheckedProcess {
+    /// Looks the name up for as long as it is in `doubt`, and at least once. `None`: it is certain already.
+    fn start(
+        addr: &Addr,
+        socket: SocketAddr,
+        run_id: Option<Arc<str>>,
+        doubt: Option<Duration>,
+        context: &Arc<ProbeContext>,
+    ) -> Self {
+        let is_certain = Arc::new(AtomicBool::new(doubt.is_none()));
+        let certain_at = Instant::now() + doubt.unwrap_or_default();
         let check = follow_name(
             addr.clone(),
             socket,
@@ -57,12 +113,9 @@ impl NameCheck {
             Arc::clone(&is_certain),
             Arc::clone(context),
         );
-        let task = AbortOnDropHandle::new(tokio::spawn(check));
-        self.0 = Some(CheckedProcess { socket, run_id, is_certain, task });
+        Self { socket, run_id, is_certain, task: AbortOnDropHandle::new(tokio::spawn(check)) }
     }
-}
 
-impl CheckedProcess {
     /// Whether a new connection to this process needs no check of its own. One without a run id may be a new one each time.
     fn covers(&self, socket: SocketAddr) -> bool {
         self.run_id.is_some() && self.is_certain.load(Ordering::Relaxed)
@@ -120,8 +173,6 @@ async fn other_name_at(socket: SocketAddr, addr: &Addr, resolver: &Resolver) -> 
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::net::TcpListener;
     use tokio::time::timeout;
 
@@ -137,11 +188,12 @@ mod tests {
         let info = format!("run_id:a\r\nuptime_in_seconds:{uptime_secs}\r\n");
         let server = ServerInfo::parse(info.as_bytes()).expect("it is valid");
         let (context, receivers) = ProbeContext::of_single_node();
-        let (context, mut check) = (Arc::new(context), NameCheck::default());
+        let (context, check) = (Arc::new(context), NameCheck::default());
         for ip in ips {
             check.note_connection(&addr, (*ip, port).into(), Some(&server), &context);
         }
-        timeout(wait, check.0.expect("it is a name").task).await.ok()?.expect("no panic");
+        let checked = lock(&check.0).take().expect("it is a name");
+        timeout(wait, checked.task).await.ok()?.expect("no panic");
         Some(!receivers.urgent.is_empty())
     }
 

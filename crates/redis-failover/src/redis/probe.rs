@@ -27,7 +27,6 @@ use super::order::Order;
 use super::slot::{Slot, TaskWork};
 use super::snapshot::Snapshots;
 use crate::fault;
-use crate::mutex::lock;
 
 /// Time that a new connection may stay silent before another one is opened. It is longer than the limit for connecting.
 const FRESH_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
@@ -40,13 +39,14 @@ const FRESH_TIMEOUT_MAX: Duration = Duration::from_secs(24);
 #[derive(Debug)]
 pub(super) struct ProbeTask {
     pub(super) slot: Arc<Slot>,
+    pub(super) name_check: NameCheck,
     task: AbortOnDropHandle<()>,
 }
 
 impl ProbeTask {
     /// Starts the task. It sends nothing until it is asked to.
     pub(super) fn start(addr: Addr, login: Login, probe_context: Arc<ProbeContext>) -> Self {
-        let slot = Arc::new(Slot::default());
+        let (slot, name_check) = (Arc::new(Slot::default()), NameCheck::default());
         let task = Task {
             addr,
             login,
@@ -58,10 +58,10 @@ impl ProbeTask {
             fresh_timeout: FRESH_TIMEOUT_MIN,
             rewrite_timer: None,
             snapshots: Snapshots::default(),
-            name_check: NameCheck::default(),
+            name_check: name_check.clone(),
             is_name_outdated: false,
         };
-        Self { slot, task: AbortOnDropHandle::new(tokio::spawn(task.run())) }
+        Self { slot, name_check, task: AbortOnDropHandle::new(tokio::spawn(task.run())) }
     }
 
     /// Whether the task has ended. It does so only after a panic.
@@ -307,10 +307,7 @@ impl Task {
             return false;
         };
         let (addr, socket) = (&self.addr, dialogue.socket());
-        let other =
-            dialogue.announced_host.as_ref().zip(dialogue.server()).and_then(|(host, server)| {
-                lock(&self.probe_context.own_names).identify(addr, host, server.uptime)
-            });
+        let other = self.name_check.other_instance(addr, dialogue, &self.probe_context);
         let was_outdated = std::mem::replace(&mut self.is_name_outdated, other.is_some());
         let Some(other) = other else { return false };
         if !was_outdated {
@@ -319,9 +316,8 @@ impl Task {
                  leads elsewhere"
             );
         }
-        self.probe_context.resolver.mark_stale(addr);
         self.main.take_if(|main| main.dialogue.socket() == socket);
-        (self.fresh, self.name_check) = (None, NameCheck::default());
+        self.fresh = None;
         true
     }
 
@@ -455,6 +451,9 @@ impl Task {
                 .handle_reply(frame, self.probe_context.clock.now())
                 .map_err(broken)?;
             let asked_here = matches!(taken, ReplyMeaning::Probe(0, _));
+            if asked_here && is_new {
+                self.name_check.admit(&self.addr, &main.dialogue, &self.probe_context)?;
+            }
             answered.push(taken);
             if asked_here {
                 return if is_new { main.set_client_name().await.map_err(broken) } else { Ok(()) };

@@ -9,6 +9,7 @@ use failover_core::addr::Addr;
 use failover_core::event::{CommandId, CommandResult, Event, ProbeSeq, Probed};
 use failover_core::instance::MinReplicas;
 use failover_core::node::{GroupName, NodeId};
+use failover_core::record::{Change, GroupEntry, Known};
 use tokio::io::{AsyncReadExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -205,6 +206,32 @@ fn a_command_for_another_process_changes_nothing() {
         assert_eq!(server.info("replication")["role"], "master");
         assert!(server.cmd(&["SET", "key", "value"]).contains("OK"), "nor is it paused or fenced");
     });
+}
+
+#[tokio::test]
+async fn a_command_that_opens_the_connection_does_not_follow_an_outdated_name() {
+    let server =
+        Server::start(ServerKind::Redis, &Options::new().set("replica-announce-ip", "other"));
+    let names = ["localhost", "other"].map(|host| Addr::new(host, server.port()).expect("a name"));
+    let mut driver = LendingLoop { addr: names[0].clone(), ..LendingLoop::of(&server) };
+    let mut entry = GroupEntry::new(names[1].clone());
+    entry.instances.extend(names.map(|name| (name, Known { attached: true, ..Known::default() })));
+    let (group, entry) = (driver.group.clone(), Some(entry.into()));
+    let change = Change { group, expect: 0, what: String::new(), entry, history: None };
+    driver.instances.note_names(&Event::Committed { id: None, changes: vec![change] });
+    for id in 1..=3 {
+        driver.order(
+            id,
+            None,
+            Command::Fence { set: MinReplicas { to_write: 3, max_lag_secs: 10 } },
+        );
+        let (end, _) = driver.next().await;
+        let Event::Commanded { result: CommandResult::Refused(why), .. } = end else {
+            panic!("{end:?}")
+        };
+        assert!(why.contains("leads to other:"), "{why}");
+    }
+    assert!(server.cmd(&["SET", "key", "value"]).contains("OK"));
 }
 
 /// The core waits an hour for the result of a snapshot, and no replica gets a full copy meanwhile.
