@@ -89,6 +89,9 @@ sim:
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(CUT_SEEDS) --cut-leader --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --names announced --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --names listed --shrink
+	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --role-name --shrink
+	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --role-name --names announced --shrink
+	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --role-name --names listed --shrink
 	ROUNDS=$(ROUNDS) $(CARGO) test --release -p failover-sim --test incidents --test mutations
 
 # Reports the lines of the core that no simulated run reaches. It is slow, and enforces no minimum.

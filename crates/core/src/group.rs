@@ -36,7 +36,7 @@ use crate::plan::{Orders, Plan};
 use crate::policy::Policy;
 use crate::procedures::failover::Failover;
 use crate::procedures::fencing::Fences;
-use crate::procedures::learn::{Learning, register};
+use crate::procedures::learn::{Learning, learn_virtual_address, register};
 use crate::procedures::pause::Pause;
 use crate::procedures::repair::Repair;
 use crate::procedures::replicas::ReplicaReports;
@@ -277,6 +277,9 @@ impl Lead {
             let why = "the master has never answered as a master, so the members of the group are unknown";
             return Some(why.to_owned());
         }
+        if learn_virtual_address(plan) {
+            return None;
+        }
         if self.request.look(plan) {
             if self.request.is_decided() {
                 self.failover.end_hold_and_dissent();
@@ -365,7 +368,10 @@ impl Lead {
     fn only_learn(&mut self, plan: &mut Plan<'_>) {
         if !plan.see.record.confirmed {
             register(plan);
-        } else if plan.see.sees_dead().is_none() && !self.learning.look(plan) {
+        } else if !learn_virtual_address(plan)
+            && plan.see.sees_dead().is_none()
+            && !self.learning.look(plan)
+        {
             self.replicas.look(plan);
         }
     }

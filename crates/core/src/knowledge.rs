@@ -26,6 +26,7 @@ pub(crate) mod reign;
 pub(crate) mod second_master;
 mod settings;
 pub(crate) mod term;
+pub(crate) mod virtual_address;
 pub(crate) mod watches;
 
 // What follows from it: functions that only read.

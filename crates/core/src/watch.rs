@@ -40,6 +40,7 @@ pub struct Watch {
     detail: Option<String>,
     state: State,
     since: Time,
+    watched_since: Time,
     last_reply: Option<Time>,
     trouble: Option<Outage>,
     /// Since when this node has lacked the files or ports for a probe.
@@ -87,6 +88,7 @@ impl Watch {
             detail: None,
             state: State::Unknown,
             since: now,
+            watched_since: now,
             last_reply: None,
             trouble: None,
             unprobed_since: None,
@@ -121,6 +123,9 @@ impl Watch {
             Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
             Probed::Replied { health, facts, socket } => {
                 let before = self.last_reply;
+                if let Some(facts) = &facts {
+                    self.resolution.note_process(facts);
+                }
                 let changed = self.replied(now, asked_at, health, facts, policy);
                 if let Some(socket) = &socket {
                     self.resolution.answered(socket, before, self.same_process_since());

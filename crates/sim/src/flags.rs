@@ -6,7 +6,7 @@ use failover_sim::{DriverMistake, Naming, cores, scenario};
 
 pub(crate) const USAGE: &str = "\
 usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--cut-leader] [--names HOW]
-                    [--mutation NAME] [--shrink]
+                    [--role-name] [--mutation NAME] [--shrink]
        failover-sim --seeds N [--from N] [--jobs N] [--digests], and the flags of --seed
        failover-sim --scenario FILE [--shrink]
        failover-sim --journal FILE
@@ -23,6 +23,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--c
   --late-commits   the broker often reports an outcome as unknown, and commits the proposal later
   --cut-leader     the leader of several nodes is cut off from a server most of the time
   --names HOW      servers restart at other addresses, and their names are announced or listed
+  --role-name      the group is registered by a name that a script moves to each new master; addresses stay
   --mutation NAME  make this mistake on purpose
   --digests        print one number for each seed: equal numbers of two builds mean equal decisions
   --shrink         print what fails as a scenario file with as little in it as possible
@@ -39,6 +40,7 @@ pub(crate) struct SimOptions {
     pub(crate) digests: bool,
     pub(crate) late_commits: bool,
     pub(crate) cut_leader: bool,
+    pub(crate) role_name: bool,
     pub(crate) names: Option<Naming>,
 }
 
@@ -64,7 +66,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
     let (mut seed, mut seeds, mut from, mut minutes, mut jobs) = (None, None, None, None, None);
     let (mut scenario, mut journal, mut mistake, mut flavor) = (None, None, None, None);
     let (mut list, mut help, mut shrink, mut digests) = (false, false, false, false);
-    let (mut late_commits, mut cut_leader, mut names) = (false, false, None);
+    let (mut late_commits, mut cut_leader, mut role_name, mut names) = (false, false, false, None);
     while let Some(arg) = args.next() {
         let (flag, value) = match arg.split_once('=') {
             Some((flag, value)) => (flag.to_owned(), Some(value.to_owned())),
@@ -89,6 +91,10 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
             }
             "--cut-leader" => {
                 cut_leader = true;
+                continue;
+            }
+            "--role-name" => {
+                role_name = true;
                 continue;
             }
             "--late-commits" => {
@@ -129,10 +135,11 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
         || mistake.is_some()
         || late_commits
         || cut_leader
+        || role_name
         || names.is_some();
     if has_seed_flags && (scenario.is_some() || journal.is_some()) {
         return Err(
-            "--minutes, --flavor, --late-commits, --cut-leader, --names and --mutation need --seed or --seeds".to_owned()
+            "--minutes, --flavor, --late-commits, --cut-leader, --names, --role-name and --mutation need --seed or --seeds".to_owned()
         );
     }
     if names == Some(Naming::Announced) && flavor == Some(Flavor::Ledisdb) {
@@ -177,6 +184,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
         digests,
         late_commits,
         cut_leader,
+        role_name,
         names,
     })
 }

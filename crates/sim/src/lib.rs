@@ -87,6 +87,8 @@ pub struct Options {
     pub late_commits: bool,
     /// Whether the leader of several nodes is cut off from a server most of the time.
     pub cut_leader: bool,
+    /// Whether the group is registered by a name that a script moves to each new master. The servers keep their addresses.
+    pub role_name: bool,
     /// If set, the servers are known by host names, and restart at other addresses. The flavor is then not drawn.
     pub names: Option<Naming>,
     /// A mistake that the driver makes on purpose.
@@ -126,6 +128,7 @@ impl Default for Options {
             read_only_config: false,
             late_commits: false,
             cut_leader: false,
+            role_name: false,
             names: None,
             wrong: None,
             deeds: None,
@@ -163,7 +166,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     world.begin_faults();
     world.run_for(options.faults_for);
     world.end_faults();
-    if options.names == Some(Naming::Listed) {
+    if options.names == Some(Naming::Listed) || options.role_name {
         // Until then a master may be known by its address.
         world.run_for(NAME_OUTDATED_MAX);
     }
@@ -178,8 +181,10 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
 /// The server flavor of a run.
 fn flavor_of(seed: u64, options: &Options) -> Flavor {
     let drawn = || Rng::with_seed(seed ^ FLAVOR_SALT).u8(..LEDISDB_SEEDS) == 0;
-    options.flavor.unwrap_or(match options.draw && options.names.is_none() && drawn() {
-        true => Flavor::Ledisdb,
-        false => Flavor::Redis,
-    })
+    options.flavor.unwrap_or(
+        match options.draw && options.names.is_none() && !options.role_name && drawn() {
+            true => Flavor::Ledisdb,
+            false => Flavor::Redis,
+        },
+    )
 }

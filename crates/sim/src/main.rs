@@ -93,7 +93,8 @@ fn options(args: &SimOptions) -> Options {
         None => (None, None),
     };
     let faults_for = Duration::from_secs(args.minutes * 60);
-    let SimOptions { flavor, digests: digest, late_commits, cut_leader, names, .. } = *args;
+    let SimOptions { flavor, digests: digest, late_commits, cut_leader, role_name, names, .. } =
+        *args;
     Options {
         faults_for,
         mutation,
@@ -102,6 +103,7 @@ fn options(args: &SimOptions) -> Options {
         digest,
         late_commits,
         cut_leader,
+        role_name,
         names,
         ..Options::default()
     }

@@ -1,6 +1,9 @@
 //! A host name for each server, beside its address, and one for the master.
 
 use failover_core::addr::Addr;
+use failover_core::record::GroupEntry;
+
+use crate::SERVERS;
 
 const PREFIX: &str = "db-";
 const PORT: u16 = 6379;
@@ -44,7 +47,28 @@ pub(crate) fn role_name() -> Addr {
     Addr::new(&format!("{PREFIX}master"), PORT).unwrap_or_else(|why| panic!("{why}"))
 }
 
+/// The names of the servers, and then the role name.
+pub(crate) fn host_names() -> impl Iterator<Item = Addr> {
+    (0..SERVERS).map(name_of).chain([role_name()])
+}
+
 /// The server that has this host name, if any.
 pub(crate) fn server_by_name(addr: &Addr) -> Option<usize> {
     addr.host().strip_prefix(PREFIX)?.parse().ok()
+}
+
+/// The server with this host name or address, if servers keep their addresses.
+pub(crate) fn fixed_server(addr: &Addr) -> Option<usize> {
+    server_by_name(addr).or_else(|| (0..SERVERS).find(|server| ip_address(*server) == *addr))
+}
+
+/// What an entry calls a server that keeps its address. The role name stands for the server whose address it has there.
+pub(crate) fn instance_for(entry: &GroupEntry, server: usize) -> Option<&Addr> {
+    let names = [name_of(server), ip_address(server)];
+    let found = names.iter().filter_map(|addr| entry.instance_of(addr));
+    let unresolved = entry.instances.get_key_value(&role_name());
+    let unresolved = unresolved.filter(|(_, known)| {
+        server == 0 && known.aliases.iter().all(|alias| fixed_server(alias).is_none())
+    });
+    found.chain(unresolved.map(|(name, _)| name)).min_by_key(|addr| **addr != entry.master)
 }

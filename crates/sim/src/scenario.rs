@@ -38,6 +38,8 @@ pub struct Scenario {
     pub late_commits: bool,
     /// See [`Options::names`].
     pub names: Option<Naming>,
+    /// See [`Options::role_name`].
+    pub role_name: bool,
     /// A mistake that the core makes on purpose.
     pub mutation: Option<Mutation>,
     /// What is done, and when.
@@ -56,6 +58,7 @@ impl Scenario {
             flavor: outcome.flavor,
             late_commits: options.late_commits,
             names: options.names,
+            role_name: options.role_name,
             mutation: options.mutation,
             deeds: outcome.deeds.clone(),
             trace: Vec::new(),
@@ -70,6 +73,7 @@ impl Scenario {
             flavor: Some(self.flavor),
             late_commits: self.late_commits,
             names: self.names,
+            role_name: self.role_name,
             mutation: self.mutation,
             deeds: Some(self.deeds.clone()),
             ..Options::default()
@@ -89,6 +93,7 @@ impl Scenario {
             flavor: Flavor::Redis,
             late_commits: false,
             names: None,
+            role_name: false,
             mutation: None,
             deeds: Vec::new(),
             trace: Vec::new(),
@@ -117,6 +122,7 @@ impl Scenario {
                         flavor(rest).ok_or_else(|| wrong("names an unknown flavor"))?;
                 }
                 "late-commits" => scenario.late_commits = true,
+                "role-name" => scenario.role_name = true,
                 "names" => {
                     scenario.names = Some(
                         Naming::from_word(rest)
@@ -155,6 +161,9 @@ impl Scenario {
         }
         if self.late_commits {
             text += "late-commits\n";
+        }
+        if self.role_name {
+            text += "role-name\n";
         }
         if let Some(naming) = self.names {
             let _ = writeln!(text, "names {}", naming.word());
@@ -238,6 +247,7 @@ mod tests {
     #[test]
     fn a_file_is_read_as_it_was_written() {
         let scenario = Scenario {
+            role_name: true,
             about: vec!["Why.".to_owned()],
             seed: 7,
             faults_for: Duration::from_secs(60),

@@ -17,6 +17,7 @@ use crate::invariants::{Invariants, Reachability, Violation, liveness};
 use crate::journal::RunLog;
 use crate::model_broker::{ModelBroker, ModelProposal, ProposalOutcome};
 use crate::model_redis::{Effect, Message, ProcessState, Server, ServerMessage, changes_role};
+use crate::names::fixed_server;
 use crate::network::{ModelNetwork, Place};
 use crate::shell::{DriverMistake, SentCommand, ShellOutput};
 
@@ -35,6 +36,7 @@ mod operators;
 mod pace;
 mod role_name;
 mod routes;
+mod script;
 mod setup;
 mod strangers;
 mod timed_faults;
@@ -146,6 +148,8 @@ pub struct World {
     role_name: RoleName,
     /// Set if the servers are known by names.
     routes: Option<Routes>,
+    /// See [`Options::role_name`].
+    has_script: bool,
     /// The generator for the cuts of [`Options::cut_leader`], if the run has them.
     cut_rng: Option<Rng>,
     network: ModelNetwork,
@@ -361,6 +365,7 @@ impl World {
         self.addrs
             .iter()
             .position(|known| known == addr)
+            .or_else(|| self.has_script.then(|| fixed_server(addr))?)
             .or_else(|| self.name_service()?.holder_of(addr))
     }
 

@@ -61,6 +61,19 @@ fn seeds_hold_when_servers_with_listed_names_change_addresses() {
     assert_no_violation([73, 186, 189, 283], &options, "--names listed --flavor ledisdb");
 }
 
+/// In the single seeds, the name leads to several servers in turn before the nodes know that it moves.
+#[test]
+fn seeds_hold_when_the_registered_name_follows_the_master() {
+    for (names, seeds, flags) in [
+        (None, [88, 989], "--role-name"),
+        (Some(Naming::Announced), [185, 1057], "--role-name --names announced"),
+        (Some(Naming::Listed), [98, 358], "--role-name --names listed"),
+    ] {
+        let options = Options { role_name: true, names, ..Options::default() };
+        assert_no_violation((0..20).chain(seeds), &options, flags);
+    }
+}
+
 #[test]
 fn a_master_that_listens_again_just_before_the_election_is_no_false_alarm() {
     assert_no_violation([70_341], &Options::default(), "");

@@ -16,11 +16,15 @@ use crate::limits::NAME_OUTDATED_MAX;
 use crate::record::GroupEntry;
 use crate::watch::Watch;
 
+mod join;
+
 impl See<'_> {
     /// The entry that says that an instance known by a name was reached at this address; `None` if that is nothing new.
     pub(crate) fn entry_with_socket(&self, name: &Addr, socket: &Addr) -> Option<GroupEntry> {
         let aliases = &self.record.instances.get(name)?.aliases;
-        let left = self.watches.get(name).and_then(Watch::former_address).map(|left| &left.addr);
+        // An answer that came too late has not been taken in.
+        let watch = self.watches.get(name).filter(|watch| watch.last_address() == Some(socket))?;
+        let left = watch.former_address().map(|left| &left.addr);
         if aliases.contains(socket) {
             return None;
         }
@@ -32,12 +36,25 @@ impl See<'_> {
             return Some(entry);
         }
         let mut entry = self.record.draft();
-        match self.record.instance_of(socket).filter(|other| self.is_at(other, socket)) {
+        let holder = self.record.instance_of(socket);
+        match holder.filter(|other| self.is_at(other, socket)) {
             Some(other) if self.must_stay_apart(name, other) => return None,
             Some(other) => self.join(&mut entry, name, other),
+            None if holder.is_some_and(|other| self.may_still_hold(other, socket, name)) => {
+                return None;
+            }
             None => entry.move_name(name, left, socket),
         }
         Some(entry)
+    }
+
+    /// Whether a name may have been moved to the server of `other`, which does not answer at that address at the moment.
+    fn may_still_hold(&self, other: &Addr, socket: &Addr, name: &Addr) -> bool {
+        let at = self.watches.get(other).and_then(Watch::last_address);
+        let is_unread = at.is_none() && !self.watches.is_down(other);
+        (is_unread || self.record.may_follow_master(name, other))
+            && at.is_none_or(|at| at == socket)
+            && !self.is_settled(name)
     }
 
     /// Whether two instances that seem to be one server are not joined yet.
@@ -53,27 +70,13 @@ impl See<'_> {
         } else if !both.is_some_and(|(watch, there)| watch.has_process_of(there)) {
             // One of them was last read before the address was passed on.
             true
+        } else if !self.is_established_name(to) {
+            false
+        } else if socket(name) != socket(to) {
+            !both.is_some_and(|(watch, there)| watch.was_read_here() && there.was_read_here())
         } else {
             // One of them may be outdated.
-            self.is_established_name(to)
-                && socket(name) == socket(to)
-                && !self.was_moved(name, to)
-                && !self.was_moved(to, name)
-        }
-    }
-
-    /// Joins a former master that was known by its address with its name, if it has died while the two had to stay apart.
-    pub(crate) fn join_dead_twins(&self, entry: &mut GroupEntry) {
-        let process = |addr| self.watches.facts(addr).map(|facts| &facts.run_id);
-        for (name, watch) in self.watches.iter().filter(|(name, _)| name.socket().is_none()) {
-            if let Some(ip) = watch.last_address().filter(|ip| **ip != entry.master)
-                && [name, ip]
-                    .iter()
-                    .all(|addr| self.watches.is_down(addr) && entry.instances.contains_key(addr))
-                && process(name) == process(ip)
-            {
-                self.join(entry, name, ip);
-            }
+            !self.was_moved(name, to) && !self.was_moved(to, name)
         }
     }
 
@@ -105,84 +108,28 @@ impl See<'_> {
         let Some((watch, there)) = self.watches.get(name).zip(self.watches.get(to)) else {
             return false;
         };
-        let GroupEntry { master, instances, .. } = &*self.record;
-        let was_master =
-            |addr| addr == master || instances.get(addr).is_some_and(|known| known.was_master);
-        let is_listed = |addr: &Addr| {
-            addr.socket().is_none() && instances.get(addr).is_some_and(|known| known.listed)
-        };
-        let has_listed_names = instances.keys().any(is_listed);
+        let (entry, master) = (&self.record, &self.record.master);
+        let has_listed_names = entry.instances.keys().any(|addr| entry.is_listed_name(addr));
         let is_promoted = to == master
             && !there.began_as_master()
             && there.same_process_since() <= self.reign.since();
         // A listed name means one server, and the registered one can only follow the master. The master's own name is an
         // exception, because a master that is alive must not be forgotten.
-        let may_move = !has_listed_names || name == master || !is_listed(name) && is_promoted;
+        let may_move =
+            !has_listed_names || name == master || !entry.is_listed_name(name) && is_promoted;
         let ran_beside = watch.has_process_of(there)
             && watch
                 .former_address()
                 .is_some_and(|left| there.same_process_since() <= left.certain_at);
         if to.socket().is_some() {
-            let is_about_master = name == master || watch.is_master() || was_master(to);
+            let is_about_master = name == master || watch.is_master() || entry.has_been_master(to);
             return may_move && ran_beside || !has_listed_names && is_about_master;
         }
         // This node has started after the old master died.
         let follows_failover = is_promoted
-            && was_master(name)
+            && entry.has_been_master(name)
             && [watch, there].iter().all(|watch| watch.is_first_process());
         may_move && (ran_beside || follows_failover) || self.is_settled(to)
-    }
-
-    /// Two instances are one server, and become one. A name that was moved leaves its former server in the group.
-    pub(crate) fn join(&self, entry: &mut GroupEntry, one: &Addr, other: &Addr) {
-        let mut pairs = [(one, other), (other, one)];
-        // The name that has moved is the one that came to this process last.
-        pairs.sort_by_key(|(_, to)| self.watches.get(to).map(Watch::same_process_since));
-        for (name, to) in pairs {
-            let before = self.former_server(entry, name, to);
-            if self.is_established_name(name)
-                && self.watches.get(name).and_then(Watch::last_address) == Some(to)
-                && !self.was_moved(name, to)
-            {
-                merge_instances(entry, name, to);
-                return entry.move_name(name, before.as_ref(), to);
-            } else if let Some(before) = before {
-                return entry.split_name(name, &before);
-            }
-        }
-        let master = self.watches.facts(&entry.master);
-        let rank = |addr: &Addr, beside: &Addr| {
-            // Clients are given the master's address. A name finds the server again at its next address.
-            let has_moved = master.is_some_and(|master| entry.has_moved(master, beside, addr));
-            (*addr == entry.master, has_moved, self.is_at(addr, beside))
-        };
-        match rank(one, other) >= rank(other, one) {
-            true => merge_instances(entry, one, other),
-            false => merge_instances(entry, other, one),
-        }
-    }
-
-    /// The address of the server that a name meant before it led to `other`. The master is taken for another one only if both
-    /// were seen at the same time: it may have restarted at the address of the other.
-    fn former_server(&self, entry: &GroupEntry, name: &Addr, other: &Addr) -> Option<Addr> {
-        if name.socket().is_some() || self.is_new_name(other) {
-            return None;
-        }
-        let (watch, there) = (self.watches.get(name)?, self.watches.get(other)?);
-        let left = watch.former_address();
-        let since = there.process_since().max(there.answers_since());
-        if *name == entry.master && left.is_none_or(|left| left.at < since) {
-            return None;
-        }
-        // What this node has not seen itself is in the record.
-        let known = entry.instances.get(name)?.aliases.iter();
-        let mut known = known.filter(|addr| {
-            addr.socket().is_some() && !is_of_another_host(addr, watch.socket().unwrap_or(other))
-        });
-        let before = left
-            .map(|left| &left.addr)
-            .or_else(|| known.find(|addr| watch.socket() != Some(*addr)))?;
-        (entry.instance_of(before) != Some(other)).then(|| before.clone())
     }
 
     /// Whether an instance is at this address now. An instance that is known by a name may have been there once.
@@ -229,6 +176,19 @@ impl Knowledge {
 }
 
 impl GroupEntry {
+    pub(super) fn has_been_master(&self, addr: &Addr) -> bool {
+        *addr == self.master || self.instances.get(addr).is_some_and(|known| known.was_master)
+    }
+
+    fn is_listed_name(&self, addr: &Addr) -> bool {
+        addr.socket().is_none() && self.instances.get(addr).is_some_and(|known| known.listed)
+    }
+
+    /// Whether a name that leads to the instance `to` could be one that is moved to each new master.
+    fn may_follow_master(&self, name: &Addr, to: &Addr) -> bool {
+        !self.is_listed_name(name) && self.has_been_master(name) && self.has_been_master(to)
+    }
+
     /// A server is at another address than before, or is reached there too.
     fn move_name(&mut self, name: &Addr, left: Option<&Addr>, socket: &Addr) {
         for known in self.instances.values_mut() {
@@ -241,7 +201,7 @@ impl GroupEntry {
     }
 
     /// A name leads to another instance now; the server that it meant is known by its address from here on.
-    fn split_name(&mut self, name: &Addr, server: &Addr) {
+    pub(crate) fn split_name(&mut self, name: &Addr, server: &Addr) {
         let Some(mut known) = self.instances.remove(name) else { return };
         known.aliases.remove(server);
         if self.instances.contains_key(server) {
@@ -254,6 +214,7 @@ impl GroupEntry {
         if self.master == *name {
             self.master = server.clone();
         }
+        self.forget_name(name);
         self.role_names.insert(name.clone());
     }
 }

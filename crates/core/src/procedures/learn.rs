@@ -7,9 +7,10 @@ use crate::instance::{Facts, Role};
 use crate::knowledge::See;
 use crate::knowledge::identity::{is_unlisted, twins};
 use crate::knowledge::lineage::{is_emptied_copy, is_foreign_history, newest_since};
+use crate::knowledge::virtual_address::VirtualAddress;
 use crate::limits::{INSTANCES_PER_GROUP_MAX, LINEAGE_MAX};
 use crate::plan::Plan;
-use crate::record::{FullCopy, GroupEntry, Known};
+use crate::record::{FullCopy, GroupEntry, HistoryEntry, Kind, Known, Outcome};
 use crate::watch::Watch;
 
 mod copies;
@@ -62,6 +63,30 @@ impl Learning {
 pub(crate) fn learn_socket(plan: &mut Plan<'_>, name: &Addr, socket: &Addr) -> bool {
     let Some(entry) = plan.see.entry_with_socket(name, socket) else { return false };
     plan.propose(format!("{name} leads to {socket}"), entry, None);
+    true
+}
+
+/// Replaces a virtual address that has moved on by the server that was behind it. Returns whether that was proposed.
+pub(crate) fn learn_virtual_address(plan: &mut Plan<'_>) -> bool {
+    let see = plan.see;
+    let Some(VirtualAddress { addr, leads_to, former }) = see.moved_address() else { return false };
+    let mut entry = see.record.draft();
+    let result = if let Some(former) = former {
+        let socket = see.watches.get(addr).and_then(Watch::last_address);
+        entry.edit(addr, |known| known.aliases.retain(|alias| Some(alias) != socket));
+        entry.split_name(addr, former);
+        format!("is monitored as {former}")
+    } else {
+        entry.instances.remove(addr);
+        entry.role_names.insert(addr.clone());
+        let master = &entry.master;
+        plan.warn(addr, format!("the old master behind {addr} could return as a second master: start it only as a replica of {master}"));
+        "has no known address, and is no longer monitored".to_owned()
+    };
+    let what = format!("{addr} leads to {leads_to} now");
+    let reason = format!("{what}; the server that was behind it {result}");
+    let history = see.new_history(Kind::ReplicaEvent, reason).ended(see.now, Outcome::Done);
+    plan.propose(what, entry, Some(HistoryEntry { old_master: addr.clone(), ..history }));
     true
 }
 

@@ -91,6 +91,11 @@ impl Watch {
         self.process_since
     }
 
+    /// Since when this node has known the instance.
+    pub(crate) fn watched_since(&self) -> Time {
+        self.watched_since
+    }
+
     /// Since when it is certain that the same process answers. Without a run id, each broken connection may hide a restart.
     pub(crate) fn same_process_since(&self) -> Time {
         match self.facts().is_some_and(|facts| facts.run_id.is_some()) {

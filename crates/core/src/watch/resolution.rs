@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::addr::Addr;
+use crate::instance::Facts;
 use crate::limits::NAME_OUTDATED_MAX;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -11,6 +12,8 @@ use crate::watch::Watch;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resolution {
     at: Option<Arc<Addr>>,
+    /// The process that answered there.
+    run_id: Option<Arc<str>>,
     /// The first and the last of the recent answers after which the process may have been replaced.
     interrupted: Option<(Time, Time)>,
     former: Option<Box<FormerAddress>>,
@@ -27,6 +30,11 @@ pub(crate) struct FormerAddress {
 }
 
 impl Resolution {
+    /// Records which process has answered a probe.
+    pub(super) fn note_process(&mut self, facts: &Facts) {
+        self.run_id.clone_from(&facts.run_id);
+    }
+
     /// Records an answer from `socket`. `before` is the time of the previous answer; see also [`Watch::same_process_since`].
     pub(super) fn answered(
         &mut self,
@@ -50,6 +58,11 @@ impl Watch {
     /// Where the host name led when the instance last answered.
     pub(crate) fn last_address(&self) -> Option<&Addr> {
         self.resolution.at.as_deref()
+    }
+
+    /// Whether its facts are of the process at its last address. A command that another node sent may have reached another one.
+    pub(crate) fn was_read_here(&self) -> bool {
+        self.facts().is_some_and(|facts| facts.run_id == self.resolution.run_id)
     }
 
     /// Whether this node has read only one process under the host name.

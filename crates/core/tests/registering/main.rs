@@ -2,6 +2,8 @@
 //! registration never undoes.
 
 mod desk;
+mod hosts;
+mod moving_addresses;
 mod names;
 mod reused_addresses;
 

@@ -1,71 +1,7 @@
 //! Containers keep their names and pass their addresses on. For a while a name still leads to its last address.
 
 use super::desk::*;
-
-fn ip(number: u8) -> Addr {
-    on_host(&format!("10.0.0.{number}"))
-}
-
-/// The group that the tests look at.
-fn group() -> GroupName {
-    GroupName::from(&on_host("a"))
-}
-
-fn listing(names: &[&str]) -> Role {
-    Role::Master { replicas: names.iter().map(|name| on_host(name)).collect() }
-}
-
-impl Desk {
-    /// Starts a new process at an address, and lets a name lead there.
-    fn start(&mut self, name: &str, number: u8, role: Role) {
-        self.servers.insert(ip(number), role);
-        self.run_ids.insert(ip(number), format!("{name} {}", self.now));
-        self.sockets.insert(on_host(name), ip(number));
-    }
-
-    fn stop(&mut self, numbers: &[u8]) {
-        self.servers.retain(|addr, _| numbers.iter().all(|number| *addr != ip(*number)));
-        self.pass(3000);
-    }
-
-    /// Starts a master with a history of its own, and registers it.
-    fn add_group(&mut self, name: &'static str, number: u8, replicas: &[(&str, u8)]) {
-        let names: Vec<&str> = replicas.iter().map(|(name, _)| *name).collect();
-        self.start(name, number, listing(&names));
-        self.histories.insert(ip(number), name);
-        for (replica, number) in replicas {
-            self.start(replica, *number, replica_of_name(name));
-            self.histories.insert(ip(*number), name);
-        }
-        let spec = GroupSpec { name: None, master: on_host(name), replicas: Vec::new() };
-        self.ask(Request::Add(vec![spec]));
-        self.pass(3000);
-    }
-
-    fn entry(&self) -> &GroupEntry {
-        self.fleet.record().entry(&group()).expect("it is there")
-    }
-
-    fn why(&self) -> String {
-        let view = self.fleet.view(self.now, &group()).expect("it is there");
-        view.diagnosis.not_acting_because.unwrap_or_default()
-    }
-
-    /// Each instance of each group, with its aliases.
-    fn hosts(&self) -> Vec<String> {
-        let instances = self.fleet.record().entries().flat_map(|(_, entry)| &entry.instances);
-        let hosts = |(addr, known): (&Addr, &Known)| {
-            Vec::from_iter([addr].into_iter().chain(&known.aliases).map(Addr::host)).join(" ")
-        };
-        instances.map(hosts).collect()
-    }
-}
-
-fn group_of_three() -> Desk {
-    let mut desk = Desk::new(&[]);
-    desk.add_group("a", 1, &[("b", 2), ("c", 3)]);
-    desk
-}
+use super::hosts::*;
 
 #[test]
 fn replicas_that_swap_their_addresses_stay_two_instances() {

@@ -174,6 +174,14 @@ impl Network {
         }
     }
 
+    /// Moves the floating address of this network to a host, and returns it.
+    pub fn float_to(&self, host: &Host) -> String {
+        let floating = self.address(self.hosts.len() + 1, 2).to_string();
+        ip(&["-n", &host.namespace, "addr", "replace", &floating, "dev", "lo"]);
+        ip(&["-n", &self.names.router(), "route", "replace", &floating, "via", &host.ip()]);
+        floating
+    }
+
     fn rule(&self, verb: &str, from: &Host, to: &Host) {
         let (from, to) = (from.ip(), to.ip());
         let router = self.names.router();

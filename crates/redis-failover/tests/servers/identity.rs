@@ -108,6 +108,72 @@ fn an_old_master_whose_name_was_moved_to_the_new_one_is_brought_back() {
     group.replicas[0].wait_for_link(&group.master);
 }
 
+/// Otherwise the next change of master would tell a server to follow a name that leads to itself.
+#[test]
+fn a_name_that_is_moved_after_a_switchover_is_noticed_although_the_old_master_still_answers() {
+    let Some(network) = Network::start(2) else { return };
+    let [here, second] = [0, 1].map(|at| network.host(at));
+    let on = |host| Options::new().on(host).at(PORT).set("bind", "0.0.0.0");
+    let group = Group::start_each(ServerKind::Redis, &on(here), &[on(second)]);
+    // A name is no longer checked once it has led to one process at two addresses, as after five minutes at one.
+    here.give_name("db", &["127.0.0.1"]);
+    let name = format!("db:{PORT}");
+    let daemon = guard_on(here, &name);
+    daemon.wait_for(&name, PATIENCE, |view| view["successor"].is_string());
+    here.let_name_mean("db", here);
+    let connection = format!("laddr={} ", group.master.addr());
+    common::wait_until("the node uses the second address", PATIENCE, || {
+        let clients = group.master.cmd(&["CLIENT", "LIST"]);
+        clients
+            .lines()
+            .any(|one| one.contains(&connection) && one.contains("name=redis-failover"))
+            .then_some(())
+    });
+
+    let mut servers = [(&group.master, here), (&group.replicas[0], second)];
+    for _ in 0..3 {
+        let [(old, _), (new, host)] = servers;
+        daemon.wait_for(&name, PATIENCE, |view| view["successor"] == new.addr());
+        assert_eq!(daemon.post(&format!("/v1/groups/{name}/switchover"), "{}").error_code(), None);
+        here.let_name_mean("db", host);
+        old.wait_for_link(new);
+        servers.reverse();
+    }
+}
+
+/// A script moves such an address after the failover; keepalived may be faster.
+#[test]
+fn an_old_master_that_was_registered_by_a_virtual_address_is_brought_back() {
+    for moves_first in [false, true] {
+        let Some(network) = Network::start(3) else { return };
+        let [here, first, second] = [0, 1, 2].map(|at| network.host(at));
+        let on = |host| Options::new().on(host).at(PORT).set("bind", "0.0.0.0");
+        let mut group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
+        let name = format!("{}:{PORT}", network.float_to(first));
+        let daemon = guard_on(here, &name);
+        let mut servers = [(&mut group.master, first), (&mut group.replicas[0], second)];
+        for _ in 0..3 {
+            let [(old, _), (new, host)] = &mut servers;
+            daemon.wait_for(&name, PATIENCE, |view| view["successor"] == new.addr());
+            // The next answer of the master confirms the address by which the replica follows it.
+            old.cmd(&["INCR", "rounds"]);
+            let offset = old.offset();
+            daemon.wait_for(&name, PATIENCE, |view| {
+                view["instances"][0]["offset"].as_i64() >= Some(offset)
+            });
+            if moves_first {
+                network.float_to(host);
+            }
+            old.kill9();
+            daemon.wait_for_master(&new.addr(), PATIENCE);
+            network.float_to(host);
+            old.restart();
+            old.wait_for_link(new);
+            servers.reverse();
+        }
+    }
+}
+
 #[test]
 fn a_named_replica_is_followed_from_host_to_host() {
     let Some(network) = Network::start(5) else { return };

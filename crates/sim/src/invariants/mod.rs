@@ -11,7 +11,7 @@ use failover_core::time::Time;
 
 use crate::clients::ClientWrites;
 use crate::model_redis::Server;
-use crate::names::{Naming, server_by_name};
+use crate::names::{Naming, fixed_server, server_by_name};
 use crate::stranger::Stranger;
 
 pub(crate) mod best_promoted;
@@ -127,6 +127,8 @@ pub(crate) struct Truth<'a> {
     pub(crate) strangers: &'a [Option<Stranger>],
     pub(crate) addrs: &'a [Addr],
     pub(crate) naming: Option<Naming>,
+    /// Whether the group was registered by a name that moves to each new master.
+    pub(crate) has_script: bool,
     pub(crate) entry: Option<&'a GroupEntry>,
     /// The recorded master.
     pub(crate) recorded: Option<usize>,
@@ -159,7 +161,10 @@ impl Truth<'_> {
     }
 
     pub(crate) fn index(&self, addr: &Addr) -> Option<usize> {
-        self.addrs.iter().position(|known| known == addr).or_else(|| server_by_name(addr))
+        self.addrs
+            .iter()
+            .position(|known| known == addr)
+            .or_else(|| if self.has_script { fixed_server(addr) } else { server_by_name(addr) })
     }
 
     /// Whether a server was removed from the group on request.
@@ -247,15 +252,22 @@ impl Invariants {
         self.quorum.observe(seen, truth).map_err(named("quorum"))?;
         kept_names::observe(seen, truth).map_err(named("kept-names"))?;
         hands_off::observe(seen, truth).map_err(named("hands-off"))?;
-        // These need each instance to be one server. Without announced names, the nodes cannot know that a name is outdated.
-        if truth.naming != Some(Naming::Listed) {
+        // Without announced names, the nodes cannot know that a name is outdated.
+        let is_each_one_server = truth.naming != Some(Naming::Listed) || truth.has_script;
+        // The old master is unwatched while the nodes cannot tell whether its name has moved.
+        let are_all_watched = is_each_one_server && !truth.has_script;
+        if is_each_one_server {
             others_untouched::observe(seen, truth).map_err(named("others-untouched"))?;
             decided_first::observe(seen, truth).map_err(named("decided-first"))?;
-            self.best_promoted.observe(seen, truth).map_err(named("best-promoted"))?;
+            if are_all_watched {
+                self.best_promoted.observe(seen, truth).map_err(named("best-promoted"))?;
+            }
             enough_memory::observe(seen, truth).map_err(named("enough-memory"))?;
             self.no_false_alarm.observe(seen, truth).map_err(named("no-false-alarm"))?;
             self.true_master.observe(seen, truth).map_err(named("true-master"))?;
             last_copy::observe(seen, truth).map_err(named("last-copy"))?;
+        }
+        if are_all_watched {
             self.one_master.observe(seen, truth).map_err(named("one-master"))?;
             self.fenced_out.observe(seen, truth).map_err(named("fenced-out"))?;
         }

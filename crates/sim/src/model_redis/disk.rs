@@ -70,6 +70,11 @@ impl Server {
         (self.addr, self.by_name, self.file.by_name) = (name_of(self.index), true, true);
     }
 
+    /// Changes what the record calls this server.
+    pub(crate) fn set_addr(&mut self, addr: Addr) {
+        self.addr = addr;
+    }
+
     /// Sets the addresses of all servers. A replica that was given its master's address goes along to the new one.
     pub(crate) fn set_peers(&mut self, addrs: &[Addr]) {
         self.addrs = addrs.to_vec();

@@ -13,7 +13,7 @@ use super::{
     Conn, Denial, Disk, Effect, MasterLink, ModelRole, OpenConnection, ProcessState, Server,
     ServerMessage, Settings, StoredWrite,
 };
-use crate::names::{name_of, server_by_name};
+use crate::names::{fixed_server, name_of, server_by_name};
 
 /// A master reports no priority, so the default is assumed.
 const PRIORITY_OF_A_MASTER: u32 = 100;
@@ -209,7 +209,9 @@ impl Server {
 
     /// The server with this name or address.
     pub(super) fn find_peer(&self, addr: &Addr) -> Option<usize> {
-        server_by_name(addr).or_else(|| self.addrs.iter().position(|known| known == addr))
+        server_by_name(addr)
+            .or_else(|| self.addrs.iter().position(|known| known == addr))
+            .or_else(|| fixed_server(addr))
     }
 
     /// What a replica calls its master.

@@ -34,6 +34,7 @@ impl World {
             strangers: &self.strangers.at,
             addrs: &self.addrs,
             naming: self.naming(),
+            has_script: self.has_script,
             entry: agreed.map(|group| &*group.entry),
             recorded: self.recorded,
             written: self.clients.written(),

@@ -186,11 +186,14 @@ impl World {
                 self.at_node(node, life, NodeInput::Event(event));
             }
             ProposalOutcome::Committed => {
+                self.rename_servers();
+                let master_before = self.recorded;
                 self.recorded = self.committed_entry().and_then(|entry| {
                     self.index(&entry.master).or_else(|| server_by_name(&entry.master))
                 });
                 self.trace.extend(changes.iter().map(|change| change.what.clone()));
                 self.observe(&Observation::Committed { before: before.as_ref() });
+                self.run_script(master_before);
                 self.note_halt(before.as_ref());
                 self.draw_fault_after_decision(before.as_ref());
                 if self.broker.leader() == Some(node) {

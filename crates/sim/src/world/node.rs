@@ -41,7 +41,7 @@ pub(super) struct ModelNode {
     pub(super) life: u32,
     pub(super) shell: Shell,
     pub(super) own_names: OwnNames,
-    pub(super) name_states: [NameState; SERVERS],
+    pub(super) name_states: [NameState; SERVERS + 1],
     /// The node's clock and the speed of its loop.
     pub(super) pace: Pace,
     /// The next timeout of the core, cached because every step of the world reads it.
@@ -79,7 +79,7 @@ impl ModelNode {
             running: ProcessState::Up,
             life: 0,
             own_names: OwnNames::default(),
-            name_states: [NameState::Unheard; SERVERS],
+            name_states: Default::default(),
             shell: shell(&id, policies, has_twin, group, addrs, conn_base(index, 0)),
             pace: Pace::new(now, Clock::default()),
             due_at: None,

@@ -60,7 +60,7 @@ impl World {
                 return;
             }
             Operation::FollowByHand { server, of } => {
-                let master = self.addrs[of].clone();
+                let master = self.address_to_follow(of);
                 let command = Command::Follow { master, master_run_id: None, keep: Keep::Common };
                 self.change_by_hand(&operation, server, &command);
                 return;
@@ -72,6 +72,7 @@ impl World {
             | Operation::ReplaceByNames
                 if !self.is_healthy()
                     || self.owes_copies()
+                    || self.has_script
                     || self.has_server_started_by_name() =>
             {
                 return;
@@ -104,7 +105,7 @@ impl World {
                 Request::Forget { group, addr: self.addrs[server].clone() }
             }
             Operation::AddByName(server) => {
-                if !self.is_healthy() {
+                if !self.is_healthy() || self.has_script {
                     return;
                 }
                 let master = name_of(server);
@@ -358,7 +359,7 @@ impl World {
                 let command = Command::Promote { run_id: None, at_least: None, fence: None };
                 self.change_by_hand(&Operation::PromoteByHand(server), server, &command);
             } else {
-                let master = self.addrs[recorded].clone();
+                let master = self.address_to_follow(recorded);
                 let command = Command::Follow { master, master_run_id: None, keep };
                 let operation = Operation::FollowByHand { server, of: recorded };
                 self.change_by_hand(&operation, server, &command);
@@ -430,6 +431,7 @@ impl World {
             self.send_request(Request::Resume(self.group.clone()));
         }
         if !self.in_fault_phase {
+            self.correct_role_name();
             self.repair_by_hand();
             self.follow_advice();
             self.forget_left_addresses();

@@ -67,5 +67,8 @@ impl World {
 
     pub(super) fn move_name(&mut self, server: usize) {
         self.role_name.target = server;
+        if let Some(names) = self.name_service_mut() {
+            names.point_role_at(server);
+        }
     }
 }

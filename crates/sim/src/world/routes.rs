@@ -1,7 +1,7 @@
 //! Which server a connection leads to, if servers are known by names and change their addresses.
 //!
-//! The shell numbers what it can probe: first the servers as they were registered, then the addresses of the
-//! [`NameService`]. Such a number is a *target*. Without names, each target is the server with the same number.
+//! The shell numbers what it can probe: first the names of the servers, then the role name, then the addresses
+//! of the [`NameService`]. Such a number is a *target*. Without names, each target is the server with the same number.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,14 +12,15 @@ use super::{ModelNode, World};
 use crate::SERVERS;
 use crate::deed::{Deed, Timed};
 use crate::model_redis::{Conn, ProcessState, ServerMessage};
-use crate::name_service::NameService;
-use crate::names::Naming;
+use crate::name_service::{NameService, ROLE};
+use crate::names::{Naming, host_names};
 use crate::network::Place;
 
 #[derive(Debug)]
 pub(super) struct Routes {
     names: NameService,
-    naming: Naming,
+    naming: Option<Naming>,
+    host_names: Vec<Addr>,
     connections: BTreeMap<Conn, ConnectionRoute>,
 }
 
@@ -41,8 +42,9 @@ pub(super) enum NameState {
 }
 
 impl Routes {
-    pub(super) fn new(names: NameService, naming: Naming) -> Self {
-        Self { names, naming, connections: BTreeMap::new() }
+    pub(super) fn new(names: NameService, naming: Option<Naming>) -> Self {
+        let host_names = host_names().collect();
+        Self { names, naming, host_names, connections: BTreeMap::new() }
     }
 }
 
@@ -77,12 +79,12 @@ impl World {
         server: usize,
         reply: &mut ServerMessage,
     ) -> Option<usize> {
-        let Some(Routes { names, naming, connections }) = &self.routes else {
+        let Some(Routes { names, naming, host_names, connections }) = &self.routes else {
             return Some(server);
         };
         let conn = reply.conn();
         let ConnectionRoute { target, address, .. } = connections[&conn];
-        if target >= SERVERS {
+        if target > ROLE {
             return Some(target);
         }
         let ModelNode { own_names, name_states, .. } = &mut self.nodes[node];
@@ -92,24 +94,25 @@ impl World {
             return None;
         }
         if let ServerMessage::Answer { socket, .. } = reply {
-            *socket = Some(Arc::clone(names.address(address)));
+            *socket = Some(Arc::clone(names.socket(target, address)));
             let current = names.look_up(Place::Node(node), target);
             let accepts = |server: usize| self.servers[server].running() != ProcessState::Dead;
-            let announces = *naming == Naming::Announced && self.strangers.at[server].is_none();
+            let announces =
+                *naming == Some(Naming::Announced) && self.strangers.at[server].is_none();
             if current != address && names.holder(current).is_some_and(accepts) {
                 // As in `redis/name_check.rs` of the daemon.
                 *reply = ServerMessage::Lost { conn };
                 return Some(target);
             }
-            let announced = if announces { self.addrs[server].host() } else { "" };
+            let announced = if announces { host_names[server].host() } else { "" };
             let uptime = self.now.since(self.servers[server].started_at());
             // This hides a documented limit: without announced names, a node believes the first server that it finds under a
             // name, and can lose that name.
-            let is_hidden = *naming == Naming::Listed
-                && server != target
+            let is_hidden = *naming == Some(Naming::Listed)
+                && ![server, ROLE].contains(&target)
                 && name_states[target] != NameState::Accepted;
             name_states[target] = NameState::Accepted;
-            if own_names.identify(&self.addrs[target], announced, uptime).is_some() || is_hidden {
+            if own_names.identify(&host_names[target], announced, uptime).is_some() || is_hidden {
                 name_states[target] = NameState::Outdated;
                 *reply = ServerMessage::Refused { conn };
             }
@@ -121,14 +124,18 @@ impl World {
         self.routes.as_ref().map(|routes| &routes.names)
     }
 
+    pub(super) fn name_service_mut(&mut self) -> Option<&mut NameService> {
+        self.routes.as_mut().map(|routes| &mut routes.names)
+    }
+
     pub(super) fn naming(&self) -> Option<Naming> {
-        self.routes.as_ref().map(|routes| routes.naming)
+        self.routes.as_ref().and_then(|routes| routes.naming)
     }
 
     pub(super) fn move_server(&mut self, server: usize, address: usize) {
         let Some(Routes { names, naming, .. }) = &mut self.routes else { return };
         names.assign(server, address);
-        if *naming == Naming::Listed {
+        if *naming == Some(Naming::Listed) {
             let addrs = Vec::from_iter(
                 (0..SERVERS).map(|one| Addr::clone(names.address(names.location(one)))),
             );
@@ -164,7 +171,9 @@ impl World {
 
     /// Draws new addresses for the servers that these deeds start.
     pub(super) fn draw_moves(&mut self, deeds: &[Timed]) -> Vec<Timed> {
-        let Some(routes) = &mut self.routes else { return Vec::new() };
+        let Some(routes) = self.routes.as_mut().filter(|_| !self.has_script) else {
+            return Vec::new();
+        };
         let mut moves = Vec::new();
         for (wait, deed) in deeds {
             if let Deed::Fault(fault) = deed
@@ -179,5 +188,5 @@ impl World {
 
 /// The address that a node uses for a new connection to a target.
 fn address_of(names: &NameService, node: usize, target: usize) -> usize {
-    target.checked_sub(SERVERS).unwrap_or_else(|| names.look_up(Place::Node(node), target))
+    target.checked_sub(ROLE + 1).unwrap_or_else(|| names.look_up(Place::Node(node), target))
 }

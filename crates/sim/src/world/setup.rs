@@ -25,7 +25,7 @@ use crate::journal::RunLog;
 use crate::model_broker::ModelBroker;
 use crate::model_redis::{ModelRole, Server, Settings};
 use crate::name_service::{ADDRESSES, NameService};
-use crate::names::{Naming, ip_address, name_of};
+use crate::names::{Naming, host_names, ip_address, name_of, role_name};
 use crate::network::ModelNetwork;
 use crate::{Options, SERVERS, flavor_of};
 
@@ -38,12 +38,14 @@ impl World {
         let mut rng = Rng::with_seed(seed);
         let started = Time::from_millis(1_000_000_000);
         let group = GroupName::new("g").unwrap_or_else(|why| panic!("{why}"));
-        let has_names = options.names.is_some();
+        let has_names = options.names.is_some() || options.role_name;
         let flavor = flavor_of(seed, options);
         let mut servers = start_servers(&mut rng, options, flavor, started);
         let addrs: Vec<Addr> = servers.iter().map(Server::addr).cloned().collect();
-        let beside_names = (0..ADDRESSES).filter(|_| has_names).map(ip_address);
-        let targets: Vec<Addr> = addrs.iter().cloned().chain(beside_names).collect();
+        let targets = match has_names {
+            true => host_names().chain((0..ADDRESSES).map(ip_address)).collect(),
+            false => addrs.clone(),
+        };
         let drawn = draw_policy(&mut rng);
         let mut policy =
             options.policy.clone().unwrap_or(if options.draw { drawn } else { Policy::default() });
@@ -86,7 +88,8 @@ impl World {
             servers,
             strangers: Strangers::draw(seed, flavor, options.draw),
             role_name: RoleName::draw(seed, options.draw && !has_names),
-            routes: options.names.map(|naming| Routes::new(NameService::new(seed, count), naming)),
+            has_script: options.role_name,
+            routes: has_names.then(|| Routes::new(NameService::new(seed, count), options.names)),
             cut_rng: (options.cut_leader && count > 1).then(|| Rng::with_seed(seed ^ 0xc071)),
             broker: ModelBroker::new(nodes.len(), options.late_commits),
             recorded: None,
@@ -116,10 +119,13 @@ impl World {
             world.restore_record(node);
         }
         world.heartbeat();
-        let listed = world.addrs[1..].iter().filter(|_| options.names == Some(Naming::Listed));
+        // A replica that was added later is often not listed.
+        let unlisted = usize::from(options.role_name && seed.is_multiple_of(2));
+        let listed =
+            world.addrs[1 + unlisted..].iter().filter(|_| options.names == Some(Naming::Listed));
         let spec = GroupSpec {
             name: Some(group),
-            master: world.addrs[0].clone(),
+            master: if options.role_name { role_name() } else { world.addrs[0].clone() },
             replicas: listed.cloned().collect(),
         };
         world.tell_leader(Event::Request { id: 1, request: Request::Add(vec![spec]) });

@@ -23,9 +23,10 @@ impl World {
         let local = self.local(node);
         for output in outputs.drain(..) {
             match output {
-                ShellOutput::Send { conn, message } => {
+                ShellOutput::Send { conn, mut message } => {
                     let Some(server) = self.route(node, target, conn) else { continue };
-                    if let Message::Command { id, .. } = &message {
+                    if let Message::Command { id, command, .. } = &mut message {
+                        self.resolve_role_name(server, command);
                         let Some((token, command)) = self.command_if_allowed(node, target, *id)
                         else {
                             let more = self.nodes[node].shell.not_sent(local, target, *id);

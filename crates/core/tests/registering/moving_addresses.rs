@@ -1,0 +1,123 @@
+//! The group is registered by `a`, which leads to whichever server is the master.
+
+use super::desk::*;
+use super::hosts::*;
+
+/// The number of the virtual address.
+const VIRTUAL: u8 = 9;
+
+impl Desk {
+    fn point_virtual_address_at(&mut self, number: u8) {
+        self.start("a", VIRTUAL, self.servers[&ip(number)].clone());
+        self.run_ids.insert(ip(VIRTUAL), ip(number).to_string());
+    }
+
+    /// The first master dies. A node promotes the server with the second address, and restarts.
+    fn after_failover(mut self) -> Self {
+        let mut entry = self.entry().clone();
+        entry.succeed(self.entry().instance_of(&ip(2)).expect("a replica"));
+        let run_id = self.run_ids.get(&ip(2)).cloned().unwrap_or_else(|| ip(2).to_string());
+        entry.master_run_id = Some(run_id.into());
+        let mut desk = Self::new(&[]);
+        self.servers = [(ip(2), listing(&[]))].into();
+        (desk.servers, desk.sockets) = (self.servers, self.sockets);
+        (desk.run_ids, desk.histories) = (self.run_ids, self.histories);
+        desk.commit(&group(), entry);
+        desk
+    }
+
+    fn last_reason(&self) -> String {
+        let group = self.fleet.record().group(&group()).expect("it is there");
+        group.history.iter().max_by_key(|entry| &entry.id).expect("an entry").reason.clone()
+    }
+}
+
+/// The replica follows its master by the host `followed`.
+fn group_of_two(followed: &str, listed: &[&str], is_virtual: bool) -> Desk {
+    let mut desk = Desk::new(&[]);
+    desk.servers.extend([(ip(1), listing(&["10.0.0.2"])), (ip(2), replica_of_name(followed))]);
+    desk.sockets.insert(on_host("a"), ip(1));
+    if is_virtual {
+        desk.point_virtual_address_at(1);
+    }
+    let replicas = listed.iter().map(|host| on_host(host)).collect();
+    desk.ask(Request::Add(vec![GroupSpec { name: None, master: on_host("a"), replicas }]));
+    desk.pass(3000);
+    desk
+}
+
+#[test]
+fn the_server_behind_a_virtual_address_stays_under_the_address_that_replicas_or_the_operator_gave()
+{
+    for (followed, listed) in [("10.0.0.1", None), ("a", Some("10.0.0.1"))] {
+        let mut desk = group_of_two(followed, listed.as_slice(), true).after_failover();
+        desk.point_virtual_address_at(2);
+        desk.pass(3000);
+        assert_eq!(desk.hosts(), ["10.0.0.1", "10.0.0.2"], "{followed}");
+        assert!(desk.entry().instances[&ip(1)].was_master);
+        assert_eq!(desk.entry().role_names, [on_host("a")].into());
+    }
+}
+
+#[test]
+fn the_history_says_when_the_server_behind_a_virtual_address_cannot_be_found() {
+    let mut desk = group_of_two("a", &[], true).after_failover();
+    desk.point_virtual_address_at(2);
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.2"]);
+    assert!(desk.last_reason().contains("is no longer monitored"), "{}", desk.last_reason());
+}
+
+#[test]
+fn a_master_stays_the_master_when_its_virtual_address_moves_to_a_replica() {
+    let mut desk = group_of_two("10.0.0.1", &[], true);
+    desk.point_virtual_address_at(2);
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "10.0.0.2"]);
+    assert_eq!(desk.entry().master, ip(1));
+}
+
+#[test]
+fn an_old_master_that_is_listed_under_a_second_address_is_one_server() {
+    let mut desk = group_of_two("only-replicas-resolve-this", &[], true).after_failover();
+    desk.pass(3000);
+    desk.servers.extend([(ip(1), replica_of_name("10.0.0.2")), (ip(2), listing(&["10.0.0.1"]))]);
+    desk.point_virtual_address_at(1);
+    desk.pass(3000);
+    assert_eq!(Vec::from_iter(desk.entry().instances.keys()), [&ip(1), &ip(2)]);
+}
+
+#[test]
+fn the_old_master_stays_if_a_new_node_cannot_tell_a_moved_name_from_a_restart() {
+    let mut desk = group_of_two("10.0.0.1", &["c"], false).after_failover();
+    desk.sockets.insert(on_host("a"), ip(2));
+    desk.pass(310_000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "a 10.0.0.2", "c"]);
+}
+
+#[test]
+fn a_moved_name_that_answers_before_the_new_masters_own_does_not_take_its_address() {
+    let mut desk = group_of_three().after_failover();
+    desk.sockets.insert(on_host("a"), ip(2));
+    desk.sockets.remove(&on_host("b"));
+    desk.ask(Request::Pause { group: None, reason: None, until: None });
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["a 10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
+    desk.sockets.insert(on_host("b"), ip(2));
+    desk.pass(310_000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
+}
+
+#[test]
+fn a_master_stays_the_master_if_a_new_node_finds_its_name_at_a_named_replica() {
+    let before = group_of_three();
+    let mut desk = Desk::new(&[]);
+    let entry = before.entry().clone();
+    (desk.servers, desk.sockets) = (before.servers, before.sockets);
+    (desk.run_ids, desk.histories) = (before.run_ids, before.histories);
+    desk.sockets.insert(on_host("a"), ip(2));
+    desk.commit(&group(), entry);
+    desk.pass(310_000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
+    assert_eq!(desk.entry().master, ip(1));
+}
