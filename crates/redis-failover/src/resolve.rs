@@ -137,6 +137,11 @@ impl Resolver {
         }
     }
 
+    /// The addresses that are known for a name, without a new lookup.
+    pub(crate) fn last_answer(&self, addr: &Addr) -> Vec<SocketAddr> {
+        lock(&self.known).get(addr).map(|known| known.sockets.clone()).unwrap_or_default()
+    }
+
     /// The address of a name that accepted the last connection.
     pub(crate) fn last_accepted(&self, addr: &Addr) -> Option<SocketAddr> {
         lock(&self.known).get(addr)?.last_accepted

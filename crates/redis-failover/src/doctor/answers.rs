@@ -4,6 +4,7 @@
 //! Passwords are kept only to be compared, and nothing here prints them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use failover_core::event::Health;
@@ -186,8 +187,10 @@ pub(super) struct Answers {
     pub(super) health: Health,
     pub(super) facts: Option<Facts>,
     pub(super) server: Option<ServerInfo>,
-    /// Whether the server was reached over loopback.
-    pub(super) by_loopback: bool,
+    /// Where it was reached.
+    pub(super) socket: Option<SocketAddr>,
+    /// The further addresses of its host name.
+    pub(super) other_sockets: Vec<SocketAddr>,
     /// The time of its quickest answer.
     pub(super) round_trip: Duration,
     pub(super) near_ends: NearEnds,
@@ -215,7 +218,8 @@ impl Answers {
             health,
             facts,
             server,
-            by_loopback: false,
+            socket: None,
+            other_sockets: Vec::new(),
             round_trip: Duration::ZERO,
             near_ends: NearEnds::default(),
             info: BTreeMap::new(),

@@ -87,7 +87,9 @@ impl Asker<'_> {
             interview.facts.clone(),
             interview.server().cloned(),
         );
-        answers.by_loopback = interview.socket().ip().is_loopback();
+        answers.socket = Some(interview.socket());
+        answers.other_sockets = self.resolver.last_answer(&addr);
+        answers.other_sockets.retain(|socket| *socket != interview.socket());
         answers.near_ends = interview.near_ends();
         let questions = self.questions(&answers);
         let words: Vec<Vec<String>> =

@@ -47,6 +47,7 @@ pub(crate) enum Code {
     NoNewConnections,
     DistantServer,
     AnnouncedAddressUnreachable,
+    SharedName,
     LoginRefused,
     ProtectedMode,
     PasswordMismatch,

@@ -39,7 +39,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 40] = [
+const RULES: [DoctorRule; 41] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -47,6 +47,7 @@ const RULES: [DoctorRule; 40] = [
     access::not_asked,
     access::other_monitor,
     access::protected_mode,
+    access::shared_name,
     candidates::chained,
     candidates::none_eligible,
     candidates::not_eligible,

@@ -71,6 +71,22 @@ fn a_crash_is_noticed_although_the_name_also_has_an_address_that_cannot_be_used(
     guard_on(here, &name).wait_for(&name, PATIENCE, |view| view["instances"][0]["state"] == "down");
 }
 
+#[test]
+fn the_doctor_reports_a_name_of_two_servers_but_not_a_server_with_two_addresses() {
+    let Some(network) = Network::start(3) else { return };
+    let [here, first, second] = [0, 1, 2].map(|at| network.host(at));
+    let on = |host| Options::new().on(host).at(PORT).set("bind", "0.0.0.0");
+    let _group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
+    let name = format!("db:{PORT}");
+    for (also, expected) in [(second.ip(), 1), (network.float_to(first), 0)] {
+        here.give_name("db", &[&first.ip(), &also]);
+        let daemon = guard_on(here, &name);
+        daemon.wait_for(&name, PATIENCE, |view| view["successor"].is_string());
+        let report = daemon.get(&format!("/v1/groups/{name}/doctor")).json.to_string();
+        assert_eq!(report.matches("shared_name").count(), expected, "{report}");
+    }
+}
+
 /// Scripts that are notified of a new master often point a host name at it.
 #[test]
 fn an_old_master_whose_name_was_moved_to_the_new_one_is_brought_back() {

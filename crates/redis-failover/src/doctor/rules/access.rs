@@ -80,6 +80,23 @@ pub(super) fn announced_address(case: &Case<'_>) -> Vec<Finding> {
     findings
 }
 
+/// A name for all servers, such as a headless service of Kubernetes, is taken for the one that answers first.
+pub(super) fn shared_name(case: &Case<'_>) -> Vec<Finding> {
+    let process = |answers: &Answers| answers.server.as_ref()?.run_id.clone();
+    case.each(|addr, answers| {
+        let (other, _) = case.answered().find(|(_, other)| {
+            other.socket.is_some_and(|socket| answers.other_sockets.contains(&socket))
+                && process(other).is_none_or(|other| Some(other) != process(answers))
+        })?;
+        Some(Finding::warning(
+            Code::SharedName,
+            addr,
+            format!("the name of {addr} also leads to {other}: clients and replicas that are given it can reach either server"),
+            "remove the group, and register it again by a name or an address of one server",
+        ))
+    })
+}
+
 /// Reports instances that did not answer, unless another rule covers the reason.
 pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -194,7 +211,7 @@ pub(super) fn protected_mode(case: &Case<'_>) -> Vec<Finding> {
         let is_new = answers.server.as_ref().is_some_and(|s| is_at_least(s, Version::new(7, 0, 0)));
         let protected = answers.is(Parameter::ProtectedMode, "yes")
             && answers.is_open() == Some(true)
-            && answers.by_loopback
+            && answers.socket.is_some_and(|socket| socket.ip().is_loopback())
             && (is_new || listens_everywhere());
         let severity = if spread { FindingSeverity::Warning } else { FindingSeverity::Info };
         protected.then(|| {

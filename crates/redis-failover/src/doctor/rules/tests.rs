@@ -466,7 +466,7 @@ fn protected_mode_is_reported_only_if_it_can_refuse_other_hosts() {
 
     let mut ward = TestGroup::healthy();
     ward.set(1, Parameter::ProtectedMode, "yes");
-    ward.answers(1).by_loopback = true;
+    ward.answers(1).socket = Some(([127, 0, 0, 1], 1).into());
     assert_eq!(ward.codes(), [], "it has a password");
     for number in 0..3 {
         let answers = ward.answers(number);
@@ -485,7 +485,7 @@ fn protected_mode_is_reported_only_if_it_can_refuse_other_hosts() {
         answers.read_account("default", &nobody);
     }
     ward.assert_only(Code::ProtectedMode, FindingSeverity::Warning, Some("10.0.0.2:1"));
-    ward.answers(1).by_loopback = false;
+    ward.answers(1).socket = Some(([10, 0, 0, 2], 1).into());
     assert_eq!(ward.codes(), [], "it let us in from elsewhere");
 }
 
