@@ -67,7 +67,7 @@ fn seeds_hold_when_the_registered_name_follows_the_master() {
     for (names, seeds, flags) in [
         (None, [88, 989], "--role-name"),
         (Some(Naming::Announced), [185, 1057], "--role-name --names announced"),
-        (Some(Naming::Listed), [98, 358], "--role-name --names listed"),
+        (Some(Naming::Listed), [358, 928], "--role-name --names listed"),
     ] {
         let options = Options { role_name: true, names, ..Options::default() };
         assert_no_violation((0..20).chain(seeds), &options, flags);

@@ -154,6 +154,10 @@ pub(super) fn draft_failover(
     };
     match judge(&contest, target) {
         Ok(_) => {}
+        // It would be told to follow itself.
+        Err(why) if is_healthy && see.is_the_master_itself(target) => {
+            return refused(format!("{target} {why}"));
+        }
         Err(why) if force && see.could_serve(target) => {
             warnings.push(format!("{target} would not be promoted automatically: it {why}"));
         }
