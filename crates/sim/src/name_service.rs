@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
+use failover_core::instance::Flavor;
 use fastrand::Rng;
 
 use crate::SERVERS;
@@ -39,12 +40,14 @@ pub(crate) struct NameService {
 }
 
 impl NameService {
-    pub(crate) fn new(seed: u64, nodes: usize) -> Self {
+    pub(crate) fn new(seed: u64, nodes: usize, flavor: Flavor) -> Self {
+        // This hides a documented limit: the nodes cannot tell which LedisDB server answers behind one.
+        let has_balancer = seed.is_multiple_of(BALANCER_SEEDS) && flavor != Flavor::Ledisdb;
         let actual = std::array::from_fn(|name| if name == ROLE { 0 } else { name });
         let hosts = (0..nodes).map(Place::Node).chain((0..SERVERS).map(Place::Server));
         Self {
             addresses: (0..ADDRESSES).map(|number| Arc::new(ip_address(number))).collect(),
-            balancer: seed.is_multiple_of(BALANCER_SEEDS).then(|| Arc::new(ip_address(ADDRESSES))),
+            balancer: has_balancer.then(|| Arc::new(ip_address(ADDRESSES))),
             actual,
             cached: hosts.map(|host| (host, actual)).collect(),
             rng: Rng::with_seed(seed ^ SALT),
