@@ -154,8 +154,8 @@ pub(super) fn draft_failover(
     };
     match judge(&contest, target) {
         Ok(_) => {}
-        // It would be told to follow itself.
-        Err(why) if is_healthy && see.is_the_master_itself(target) => {
+        // Another address of the master is only of use if the recorded one does not answer.
+        Err(why) if see.serves(old) && see.is_the_master_itself(target) => {
             return refused(format!("{target} {why}"));
         }
         Err(why) if force && see.could_serve(target) => {
