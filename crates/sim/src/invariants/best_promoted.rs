@@ -338,14 +338,11 @@ impl BestPromoted {
 
     /// Whether a rule forbids promoting the instance, in general or in place of this master.
     fn is_forbidden(&self, entry: &GroupEntry, addr: &Addr) -> bool {
-        let set = |addr: &Addr| {
-            let aliases = entry.instances.get(addr).into_iter().flat_map(|known| &known.aliases);
-            [addr].into_iter().chain(aliases).find_map(|addr| self.policy.instances.get(addr))
-        };
+        let set = |addr: &Addr| self.policy.instances.get(addr);
         let given = entry.instances.get(addr).and_then(|known| known.rule);
         let rule = given.map(|given| given.rule).or_else(|| set(addr)?.rule);
         let place = |addr: &Addr| set(addr).and_then(|set| set.location.as_ref());
-        let elsewhere = place(addr).zip(place(&entry.master)).is_some_and(|(a, b)| a != b);
+        let elsewhere = place(addr) != place(&entry.master);
         rule == Some(Rule::Never)
             || elsewhere && self.policy.across_locations == AcrossLocations::Deny
     }
