@@ -18,8 +18,13 @@ impl Desk {
         entry.succeed(self.entry().instance_of(&ip(2)).expect("a replica"));
         let run_id = self.run_ids.get(&ip(2)).cloned().unwrap_or_else(|| ip(2).to_string());
         entry.master_run_id = Some(run_id.into());
-        let mut desk = Self::new(&[]);
         self.servers = [(ip(2), listing(&[]))].into();
+        self.with_new_node(entry)
+    }
+
+    /// The same servers, and a node that knows only this entry.
+    fn with_new_node(self, entry: GroupEntry) -> Self {
+        let mut desk = Self::new(&[]);
         (desk.servers, desk.sockets) = (self.servers, self.sockets);
         (desk.run_ids, desk.histories) = (self.run_ids, self.histories);
         desk.commit(&group(), entry);
@@ -110,13 +115,10 @@ fn a_moved_name_that_answers_before_the_new_masters_own_does_not_take_its_addres
 
 #[test]
 fn a_master_stays_the_master_if_a_new_node_finds_its_name_at_a_named_replica() {
-    let before = group_of_three();
-    let mut desk = Desk::new(&[]);
+    let mut before = group_of_three();
+    before.sockets.insert(on_host("a"), ip(2));
     let entry = before.entry().clone();
-    (desk.servers, desk.sockets) = (before.servers, before.sockets);
-    (desk.run_ids, desk.histories) = (before.run_ids, before.histories);
-    desk.sockets.insert(on_host("a"), ip(2));
-    desk.commit(&group(), entry);
+    let mut desk = before.with_new_node(entry);
     desk.pass(310_000);
     assert_eq!(desk.hosts(), ["10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
     assert_eq!(desk.entry().master, ip(1));
