@@ -130,7 +130,7 @@ pub enum Command {
     Follow {
         /// The instance.
         master: Addr,
-        /// The run id of the master. If the target is the same process under another address, it must not follow itself.
+        /// The run id or mark of the master. If the target is the same process under another address, it must not follow itself.
         master_run_id: Option<Arc<str>>,
         /// Which of its data the instance keeps.
         #[serde(default)]

@@ -131,6 +131,16 @@ impl Flavor {
         })
     }
 
+    /// Whether a master lists every replica that has a link to it. LedisDB often omits one that has connected again.
+    pub(crate) fn lists_all_replicas(self) -> bool {
+        self != Self::Ledisdb
+    }
+
+    /// Whether the driver reports a mark in place of a run id.
+    pub(crate) fn is_marked(self) -> bool {
+        self == Self::Ledisdb
+    }
+
     /// The behaviour of this kind of server.
     pub const fn manners(self) -> Manners {
         match self {

@@ -344,7 +344,7 @@ impl Fleet {
         slot.rearm(now, name, timers);
         let group = &slot.group;
         let is_confirmed = group.entry().confirmed;
-        let has_twin = group.entry().lineage.first().is_some_and(|id| owners.is_shared(id));
+        let has_twin = group.possible_twins(owners).next().is_some();
         if starts.is_starting(name) && group.is_known() {
             starts.release(name);
         }

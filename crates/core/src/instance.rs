@@ -24,7 +24,8 @@ pub struct Facts {
     pub flavor: Flavor,
     /// The server's own version text.
     pub version: Arc<str>,
-    /// Random per start of the server; `None` where the flavor has none.
+    /// Random per start of the server; `None` where the flavor has none. For LedisDB, the answer to a probe may have
+    /// a mark here that is unique to the process. Only that reveals one server under two addresses.
     pub run_id: Option<Arc<str>>,
     /// Master or replica, with what belongs to it.
     pub role: Role,
@@ -166,6 +167,14 @@ impl Facts {
     /// Whether it is a master that clients can write to.
     pub fn takes_writes(&self) -> bool {
         self.is_master() && !self.read_only
+    }
+
+    /// The replicas that it lists as a master.
+    pub(crate) fn replicas(&self) -> &[Addr] {
+        match &self.role {
+            Role::Master { replicas } => replicas,
+            Role::Replica { .. } => &[],
+        }
     }
 
     /// The master that it follows, when it is a replica.

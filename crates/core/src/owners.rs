@@ -96,11 +96,6 @@ impl Owners {
         self.addrs.owner.get(addr)
     }
 
-    /// Whether the masters of several groups had this history.
-    pub(crate) fn is_shared(&self, id: &ReplicationId) -> bool {
-        self.histories.others.contains_key(id)
-    }
-
     /// The groups whose masters had this history, when there are several.
     pub(crate) fn sharers(&self, id: &ReplicationId) -> impl Iterator<Item = &GroupName> {
         let others = self.histories.others.get(id);

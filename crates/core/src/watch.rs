@@ -17,11 +17,13 @@ use crate::view::{How, State};
 use comeback::Absence;
 pub use comeback::Comeback;
 use keys::KeyCounts;
+use mark::Mark;
 use resolution::Resolution;
 use trouble::Outage;
 
 mod comeback;
 mod keys;
+mod mark;
 mod past;
 mod probes;
 mod query;
@@ -35,6 +37,7 @@ const GONE_MIN: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct Watch {
     facts: Option<Facts>,
+    mark: Mark,
     how: How,
     /// The human-readable message from the server or the operating system.
     detail: Option<String>,
@@ -84,6 +87,7 @@ impl Watch {
     pub fn new(now: Time, addr: &Addr, policy: &Policy) -> Self {
         Self {
             facts: None,
+            mark: Mark::default(),
             how: How::Silent,
             detail: None,
             state: State::Unknown,
@@ -121,12 +125,13 @@ impl Watch {
         let unprobed_since = self.unprobed_since.take();
         match outcome {
             Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
-            Probed::Replied { health, facts, socket } => {
-                let before = self.last_reply;
-                if let Some(facts) = &facts {
+            Probed::Replied { health, mut facts, socket } => {
+                let (before, mut changed) = (self.last_reply, false);
+                if let Some(facts) = &mut facts {
+                    changed = self.mark.take_from(facts);
                     self.resolution.note_process(facts);
                 }
-                let changed = self.replied(now, asked_at, health, facts, policy);
+                changed |= self.replied(now, asked_at, health, facts, policy);
                 if let Some(socket) = &socket {
                     self.resolution.answered(socket, before, self.same_process_since());
                 }

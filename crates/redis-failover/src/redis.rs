@@ -7,7 +7,7 @@
 //! data. `interview` asks a server many questions on a connection of its own, and `client` is a simple connection, also
 //! for Sentinels. `resp` is the protocol, `info` reads `INFO`, and `flavor` has the commands of each kind of server.
 //! `unannounced` has the replicas that are hidden from Sentinel clients. `fresh` is a connection before its first answer.
-//! `name_check` notices that a host name has led to the wrong server.
+//! `name_check` notices that a host name has led to the wrong server. `mark` identifies a LedisDB process.
 
 mod client;
 mod command;
@@ -22,6 +22,7 @@ mod instances;
 mod interview;
 mod key_count;
 mod login;
+mod mark;
 mod name_check;
 mod order;
 mod probe;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
-use failover_core::instance::Flavor;
 use fastrand::Rng;
 
 use crate::SERVERS;
@@ -40,9 +39,8 @@ pub(crate) struct NameService {
 }
 
 impl NameService {
-    pub(crate) fn new(seed: u64, nodes: usize, flavor: Flavor) -> Self {
-        // This hides a documented limit: the nodes cannot tell which LedisDB server answers behind one.
-        let has_balancer = seed.is_multiple_of(BALANCER_SEEDS) && flavor != Flavor::Ledisdb;
+    pub(crate) fn new(seed: u64, nodes: usize) -> Self {
+        let has_balancer = seed.is_multiple_of(BALANCER_SEEDS);
         let actual = std::array::from_fn(|name| if name == ROLE { 0 } else { name });
         let hosts = (0..nodes).map(Place::Node).chain((0..SERVERS).map(Place::Server));
         Self {

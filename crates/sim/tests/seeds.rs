@@ -74,6 +74,17 @@ fn seeds_hold_when_the_registered_name_follows_the_master() {
     }
 }
 
+/// Every third seed has one. In 300 and 657, a replica was last read before the new master began to list it.
+#[test]
+fn seeds_hold_when_ledisdb_is_registered_by_a_load_balancer() {
+    let options = Options { role_name: true, flavor: Some(Flavor::Ledisdb), ..Options::default() };
+    assert_no_violation(
+        (0..30).step_by(3).chain([300, 657]),
+        &options,
+        "--role-name --flavor ledisdb",
+    );
+}
+
 #[test]
 fn a_master_that_listens_again_just_before_the_election_is_no_false_alarm() {
     assert_no_violation([70_341], &Options::default(), "");

@@ -45,11 +45,9 @@ impl Fleet {
     /// that has had no changes yet is removed, unless it was given a name.
     pub(super) fn check_twin(&mut self, name: &GroupName) {
         let Some(group) = self.group(name) else { return };
-        let Some(history) = group.entry().lineage.first() else { return };
-        let twin = self.owners.sharers(history).find(|other| {
-            let other = self.group(other).filter(|_| *other != name);
-            other.is_some_and(|other| other.has_master_of(group))
-        });
+        let twin = group
+            .possible_twins(&self.owners)
+            .find(|other| self.group(other).is_some_and(|other| other.has_master_of(group)));
         let Some(twin) = twin.cloned() else { return };
         let worth = |name: &GroupName| {
             let entry = self.record.entry(name)?;

@@ -155,7 +155,7 @@ impl Group {
     /// A master without a run id may have restarted. Its replicas show which writes it had after its last check.
     fn note_replicated(&mut self, ctx: &Context<'_>, addr: &Addr, outcome: &Probed) {
         if let Probed::Replied { facts: Some(facts), .. } = outcome
-            && facts.run_id.is_none()
+            && !facts.has_run_id()
             && *addr == self.knowledge.record.master
             && let Some(offset) = self.knowledge.see(ctx).replicated_by(facts.asked_at)
             && let Some(master) = self.knowledge.watches.get_mut(addr)

@@ -57,8 +57,7 @@ impl GroupEntry {
 
     /// Whether a master lists this instance among its replicas.
     pub(crate) fn is_listed_by(&self, master: &Facts, addr: &Addr) -> bool {
-        let Role::Master { replicas } = &master.role else { return false };
-        replicas.iter().any(|replica| self.instance_of(replica) == Some(addr))
+        master.replicas().iter().any(|replica| self.instance_of(replica) == Some(addr))
     }
 
     /// Whether a master lists a replica at `to`, another port of its host, and not at `from`. A replica announces the port
@@ -150,7 +149,9 @@ pub(crate) fn is_unlisted(entry: &GroupEntry, watches: &Watches, addr: &Addr) ->
         return false;
     };
     let Some(master) = watches.serving(&entry.master) else { return false };
-    let Some(facts) = master.facts() else { return false };
+    let Some(facts) = master.facts().filter(|facts| facts.flavor.lists_all_replicas()) else {
+        return false;
+    };
     let Role::Master { replicas } = &facts.role else { return false };
     let answers = |replica: &Addr| {
         let other = entry.instance_of(replica).and_then(|addr| watches.get(addr));
@@ -186,9 +187,8 @@ pub(crate) fn twins(
 ) -> Option<(Addr, Addr)> {
     let mut seen: BTreeMap<&str, &Addr> = BTreeMap::new();
     for (addr, watch) in watches.iter().filter(|(addr, _)| entry.instances.contains_key(*addr)) {
-        let Some(facts) = watch.current() else { continue };
-        let Some(run_id) = facts.run_id.as_deref() else { continue };
-        if let Some(other) = seen.insert(run_id, addr).filter(|other| !stay_apart(other, addr)) {
+        let Some(process) = watch.current().and(watch.process_id()) else { continue };
+        if let Some(other) = seen.insert(process, addr).filter(|other| !stay_apart(other, addr)) {
             return Some((other.clone(), addr.clone()));
         }
     }

@@ -144,8 +144,8 @@ impl See<'_> {
         else {
             return false;
         };
-        let same = watch.facts().zip(recorded.facts()).is_some_and(|(a, b)| same_process(a, b));
-        same || watch.socket().is_some_and(|socket| self.is_at(master, socket))
+        watch.is_twin_of(recorded)
+            || watch.socket().is_some_and(|socket| self.is_at(master, socket))
     }
 }
 

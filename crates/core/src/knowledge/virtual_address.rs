@@ -4,7 +4,7 @@
 //! group then, or it would return as a second master.
 
 use super::See;
-use super::identity::{is_of_another_host, same_process};
+use super::identity::is_of_another_host;
 use crate::addr::Addr;
 use crate::watch::Watch;
 
@@ -22,9 +22,10 @@ impl See<'_> {
     pub(crate) fn moved_address(&self) -> Option<VirtualAddress<'_>> {
         let suspects = self.watches.iter().filter(|(addr, watch)| self.may_be_virtual(addr, watch));
         let moved = suspects.filter_map(|(addr, watch)| {
-            let (facts, socket) = (watch.current()?, watch.last_address().unwrap_or(addr));
+            let socket = watch.last_address().unwrap_or(addr);
             let (leads_to, _) = self.watches.except(addr).find(|(other, there)| {
-                there.current().is_some_and(|there| same_process(facts, there))
+                watch.is_twin_of(there)
+                    && watch.current().and(there.current()).is_some()
                     && there.last_address().unwrap_or(other) != socket
                     && self.was_separate(addr, other, there)
                     && watch.was_read_here()
@@ -49,10 +50,12 @@ impl See<'_> {
     fn may_be_virtual(&self, addr: &Addr, watch: &Watch) -> bool {
         let record = &self.record;
         let is_suspect = if *addr == record.master {
+            let is_replaced = match &record.master_run_id {
+                Some(recorded) => watch.process_id() != Some(recorded),
+                None => watch.has_new_mark_since(self.reign.since()),
+            };
             // Each node finds another server at a loopback address.
-            record.master_run_id.is_some()
-                && watch.current().is_some_and(|facts| facts.run_id != record.master_run_id)
-                && !addr.is_loopback()
+            is_replaced && !addr.is_loopback()
         } else {
             record.has_been_master(addr)
                 && !self.master_facts().is_some_and(|master| record.is_listed_by(master, addr))

@@ -178,7 +178,7 @@ impl See<'_> {
     /// The command that tells an instance to follow the recorded master.
     pub(crate) fn follow_command(&self, addr: &Addr) -> Command {
         let master = &self.record.master;
-        let master_run_id = self.run_id_of(master);
+        let master_run_id = self.run_id_of(master).or_else(|| self.master()?.process_id().cloned());
         let master = self.record.address_for(addr, master).unwrap_or_else(|| master.clone());
         Command::Follow { master, master_run_id, keep: self.data_to_keep(addr) }
     }

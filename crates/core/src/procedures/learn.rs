@@ -133,14 +133,18 @@ fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) -> bool {
 /// the same server long after another one has become the master.
 fn learn_names(see: &See<'_>, entry: &mut GroupEntry) {
     let Some(master) = see.watches.current_master(&entry.master) else { return };
+    let listed_since = see.watches.get(&entry.master).map(Watch::standing_since);
     for (addr, watch) in see.watches.iter() {
         let Some(facts) = watch.current().filter(|facts| facts.link_up()) else { continue };
         let Some(name) = facts.follows().filter(|of| entry.instance_of(of).is_none()) else {
             continue;
         };
         if entry.is_listed_by(master, addr) {
+            // Without histories, only its age shows that an answer is about the previous master.
+            let is_current = facts.replication_id.is_some() || Some(facts.asked_at) >= listed_since;
             // Its previous master may still list it for a moment.
-            if master.asked_at >= watch.standing_since()
+            if is_current
+                && master.asked_at >= watch.standing_since()
                 && facts.replication_id == master.replication_id
             {
                 entry.add_master_name(name);

@@ -104,13 +104,6 @@ impl Watch {
         }
     }
 
-    /// Whether two watches of one address have read the same process. Without run ids, both connections must still work.
-    pub(crate) fn has_process_of(&self, other: &Self) -> bool {
-        self.facts().zip(other.facts()).is_some_and(|(one, two)| {
-            one.run_id == two.run_id && (one.run_id.is_some() || self.serves() && other.serves())
-        })
-    }
-
     /// The latest time at which the instance provably received data from its master.
     pub fn heard_master(&self) -> Option<Time> {
         self.heard_master

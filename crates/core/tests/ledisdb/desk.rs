@@ -35,6 +35,9 @@ pub(crate) struct Server {
     /// The address by which it knows its master, if that differs from the address that the others
     /// use.
     pub(crate) calls_it: Option<Addr>,
+    /// Its master lists it even if `calls_it` is set.
+    pub(crate) is_listed: bool,
+    pub(crate) mark: Option<&'static str>,
     pub(crate) offset: u64,
     pub(crate) read_only: bool,
     pub(crate) log_is_empty: bool,
@@ -104,6 +107,8 @@ impl Desk {
             mood: Mood::Serves,
             follows,
             calls_it: None,
+            is_listed: false,
+            mark: None,
             offset: 100,
             read_only: false,
             log_is_empty: false,
@@ -175,7 +180,10 @@ impl Desk {
                     let outcome = match self.servers[&addr.port()].mood {
                         Mood::Serves => Probed::Replied {
                             health: Health::Fine,
-                            facts: Some(Box::new(self.facts(addr.port()))),
+                            facts: Some(Box::new(Facts {
+                                run_id: self.servers[&addr.port()].mark.map(Into::into),
+                                ..self.facts(addr.port())
+                            })),
                             socket: None,
                         },
                         Mood::ShutsOut => Probed::Replied {
@@ -236,9 +244,9 @@ impl Desk {
             role: match server.follows {
                 // A real master often does not list its replicas, but this one lists up to two.
                 None => {
-                    let found = [2, 3]
-                        .into_iter()
-                        .filter(|of| self.servers.get(of).is_some_and(|it| it.calls_it.is_none()));
+                    let found = [2, 3].into_iter().filter(|of| {
+                        self.servers.get(of).is_some_and(|it| it.is_listed || it.calls_it.is_none())
+                    });
                     Role::Master { replicas: found.map(addr).collect() }
                 }
                 Some(of) => {

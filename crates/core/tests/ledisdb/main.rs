@@ -1,6 +1,7 @@
 //! Decisions for LedisDB. Its servers cannot find their common history, have no run ids, forget
 //! their roles, and report no useful link state.
 
+mod addresses;
 mod copies;
 mod desk;
 mod emptied;

@@ -74,7 +74,7 @@ pub(super) async fn run_command(
     }
     if let Command::Follow { master_run_id: Some(run_id), .. }
     | Command::Demote { master_run_id: Some(run_id), .. } = command
-        && server.run_id.as_ref() == Some(run_id)
+        && server.run_id.as_ref().or(connection.dialogue.mark.as_ref()) == Some(run_id)
     {
         return CommandResult::Refused(
             "it is the master itself under another address; it was not told to follow itself"

@@ -93,6 +93,8 @@ pub(super) struct Dialogue {
     /// Its last known memory usage.
     memory: Option<Memory>,
     server: Option<ServerInfo>,
+    /// See [`super::mark`].
+    pub(super) mark: Option<Arc<str>>,
     announcement: Option<Announcement>,
     /// The reply to `PING` of the current probe.
     health: Option<Result<Health, String>>,
@@ -114,6 +116,7 @@ impl Dialogue {
             decoder: Decoder::new(),
             expected: VecDeque::new(),
             server: None,
+            mark: None,
             announcement: None,
             history: None,
             resolved_addr: None,
@@ -478,6 +481,7 @@ impl Dialogue {
             announcement.note(is_announced);
         }
         self.complete_facts(&mut facts, fence);
+        facts.run_id = facts.run_id.or_else(|| self.mark.clone());
         facts.keys = self.keys.end_probe(facts.offset);
         let health = if health == Health::Fine { by_info } else { health };
         Ok(Probed::Replied { health, facts: Some(Box::new(facts)), socket })

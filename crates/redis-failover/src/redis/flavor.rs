@@ -71,6 +71,8 @@ pub(crate) struct CommandSet {
     pub(crate) has_split_state: bool,
     /// The command to follow a master has an option to discard the data and copy everything.
     pub(crate) has_restart_option: bool,
+    /// It reports no run id, but a script can leave a mark in its process.
+    pub(crate) needs_mark: bool,
     /// `CONFIG GET`, `ACL` and `PUBSUB` show settings, rights and subscribers.
     pub(crate) reports_settings: bool,
     /// The word for a replica in the names of settings.
@@ -93,6 +95,9 @@ const RESTART: &str = "RESTART";
 /// Makes a server a master that refuses writes.
 const READ_ONLY: [&str; 3] = ["NO", "ONE", "READONLY"];
 
+const MARK_SCRIPT: &str =
+    "redis_failover_mark = redis_failover_mark or ARGV[1] return redis_failover_mark";
+
 const ALL_REDIS: CommandSet = CommandSet {
     replicaof: REPLICAOF,
     multi: true,
@@ -103,6 +108,7 @@ const ALL_REDIS: CommandSet = CommandSet {
     min_replicas: Some(["min-replicas-to-write", "min-replicas-max-lag"]),
     has_split_state: false,
     has_restart_option: false,
+    needs_mark: false,
     reports_settings: true,
     replica_term: "replica",
 };
@@ -118,6 +124,7 @@ const LEDISDB: CommandSet = CommandSet {
     min_replicas: None,
     has_split_state: true,
     has_restart_option: true,
+    needs_mark: true,
     reports_settings: false,
     replica_term: "slave",
 };
@@ -184,6 +191,12 @@ impl CommandSet {
     #[must_use]
     pub(crate) fn snapshot(&self) -> Option<Vec<Bytes>> {
         self.has_restart_option.then(|| command(&["FULLSYNC", "NEW"]))
+    }
+
+    /// Returns the mark of a process that needs one. It keeps the first one that it is `offered`.
+    #[must_use]
+    pub(crate) fn mark(&self, offered: u64) -> Option<Vec<Bytes>> {
+        self.needs_mark.then(|| command(&["EVAL", MARK_SCRIPT, "0", &format!("{offered:016x}")]))
     }
 
     /// The questions whose answers show the state of a server.

@@ -14,6 +14,8 @@ use super::resp::Frame;
 pub(super) struct NewConnection {
     pub(super) seq: ProbeSeq,
     pub(super) begun: Time,
+    /// The last connection timed out while the server was marked, so this one does without.
+    pub(super) skips_mark: bool,
     pub(super) state: FreshState,
 }
 

@@ -111,7 +111,8 @@ impl ServerInfo {
         Ok(Self {
             flavor,
             version: version.into(),
-            run_id: run_id.map(Into::into),
+            // For LedisDB the core takes this for a mark.
+            run_id: run_id.filter(|_| ledisdb.is_none()).map(Into::into),
             read_only,
             is_clustered,
             uptime,
@@ -145,7 +146,7 @@ pub(crate) fn fields(text: &[u8]) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// A value that is one short word, such as a version or an id.
-fn word(value: &str) -> Option<&str> {
+pub(super) fn word(value: &str) -> Option<&str> {
     let fits = (1..=WORD_BYTES_MAX).contains(&value.len());
     (fits && value.bytes().all(|byte| byte.is_ascii_graphic())).then_some(value)
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::event::{Event, Health, ProbeSeq, Probed};
-use tokio::time::Sleep;
+use tokio::time::{Sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::connection::{ConnectionEvent, ServerConnection};
@@ -21,6 +21,7 @@ use super::dial::{ConnectError, connect};
 use super::dialogue::{Broken, ReplyMeaning};
 use super::fresh::{ConnectionOutput, FreshState, NewConnection};
 use super::login::Login;
+use super::mark::MARK_TIMEOUT;
 use super::name_check::NameCheck;
 use super::slot::{Slot, TaskWork};
 use super::snapshot::Snapshots;
@@ -197,14 +198,15 @@ impl Task {
                     self.login.record_attempt(false);
                     self.fresh_timeout = (self.fresh_timeout * 2).min(FRESH_TIMEOUT_MAX);
                 }
-                let state = FreshState::Connecting(Box::pin(connect(
-                    self.addr.clone(),
-                    self.probe_context.resolver.clone(),
-                )));
-                self.fresh =
-                    Some(NewConnection { seq, begun: self.probe_context.clock.now(), state });
+                self.open_fresh(seq, false);
             }
         }
+    }
+
+    fn open_fresh(&mut self, seq: ProbeSeq, skips_mark: bool) {
+        let ProbeContext { resolver, clock, .. } = &*self.probe_context;
+        let state = FreshState::Connecting(Box::pin(connect(self.addr.clone(), resolver.clone())));
+        self.fresh = Some(NewConnection { seq, begun: clock.now(), skips_mark, state });
     }
 
     async fn handle_fresh(&mut self, received: ConnectionOutput) {
@@ -238,9 +240,18 @@ impl Task {
                 Probed::Unresolved(why)
             }
             (ConnectionOutput::Frame(frame), FreshState::Open(connection)) => {
-                match frame.and_then(|frame| {
-                    connection.dialogue.handle_reply(frame, self.probe_context.clock.now())
-                }) {
+                let now = self.probe_context.clock.now();
+                let mut reply =
+                    frame.and_then(|frame| connection.dialogue.handle_reply(frame, now));
+                if let Ok(ReplyMeaning::Probe(_, first)) = &mut reply
+                    && !fresh.skips_mark
+                {
+                    match timeout(MARK_TIMEOUT, connection.mark(first, now)).await {
+                        Ok(marked) => reply = marked.and(reply),
+                        Err(_) => return self.open_fresh(seq, true),
+                    }
+                }
+                match reply {
                     Ok(ReplyMeaning::Probe(_, outcome)) => {
                         if !self.reject_other_instance() {
                             return self.adopt_fresh(seq, outcome).await;
@@ -280,6 +291,7 @@ impl Task {
         if let Some(FreshState::Open(mut connection)) = self.fresh.take().map(|fresh| fresh.state)
             && !is_refused
         {
+            connection.warn_if_unmarked(&self.addr);
             // The next read notices if the connection has failed.
             let _ = connection.set_client_name().await;
             self.main = Some(connection);

@@ -539,6 +539,7 @@ fn ledisdb_flags(port: &Port, options: &Options, dir: &Path) -> Vec<String> {
     for (name, value) in &options.directives {
         flags.push(match name.as_str() {
             "replicaof" => format!("-slaveof={}", value.replacen(' ', ":", 1)),
+            "bind" => format!("-addr={value}:{}", port.number()),
             "requirepass" => {
                 let path = dir.join("ledis.toml");
                 let text = format!("auth_password = {value:?}\n");

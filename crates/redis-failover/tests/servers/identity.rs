@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use common::daemon::Launch;
 use common::netns::{Host, Network};
-use common::scenario::{guard, holds_for, on_each_kind, wait_for_failover, wait_until_guarded};
+use common::scenario::{
+    guard, holds_for, on_each_kind, switch_over, wait_for_failover, wait_until_guarded,
+};
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind};
 use serde_json::json;
 
@@ -160,11 +162,12 @@ fn a_name_that_is_moved_after_a_switchover_is_noticed_although_the_old_master_st
 /// A script moves such an address after the failover; keepalived may be faster.
 #[test]
 fn an_old_master_that_was_registered_by_a_virtual_address_is_brought_back() {
-    for moves_first in [false, true] {
+    let kinds = [ServerKind::Redis, ServerKind::Ledisdb];
+    for (kind, moves_first) in kinds.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
         let Some(network) = Network::start(3) else { return };
         let [here, first, second] = [0, 1, 2].map(|at| network.host(at));
         let on = |host| Options::new().on(host).at(PORT).set("bind", "0.0.0.0");
-        let mut group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
+        let mut group = Group::start_each(kind, &on(first), &[on(second)]);
         let name = format!("{}:{PORT}", network.float_to(first));
         let daemon = guard_on(here, &name);
         let mut servers = [(&mut group.master, first), (&mut group.replicas[0], second)];
@@ -183,10 +186,34 @@ fn an_old_master_that_was_registered_by_a_virtual_address_is_brought_back() {
             old.kill9();
             daemon.wait_for_master(&new.addr(), PATIENCE);
             network.float_to(host);
+            // LedisDB can be followed after a full copy only when it has been written to.
+            new.cmd(&["INCR", "rounds"]);
             old.restart();
             old.wait_for_link(new);
             servers.reverse();
         }
+    }
+}
+
+/// The group is registered by one address of its master, and the next master lists that server by the other.
+#[test]
+fn a_ledisdb_server_with_two_addresses_keeps_its_data_as_the_master() {
+    let Some(network) = Network::start(3) else { return };
+    let [here, first, second] = [0, 1, 2].map(|at| network.host(at));
+    let on = |host| Options::new().on(host).at(PORT).set("bind", "0.0.0.0");
+    let group = Group::start_each(ServerKind::Ledisdb, &on(first), &[on(second)]);
+    let name = format!("{}:{PORT}", network.float_to(first));
+    let daemon = guard_on(here, &name);
+    let mut servers = [&group.master, &group.replicas[0]];
+    for round in 1..=6 {
+        let [old, new] = servers;
+        assert_eq!(old.cmd(&["INCR", "rounds"]), round.to_string());
+        daemon.wait_for(&name, PATIENCE, |view| {
+            view["successor"] == new.addr() && view["instances"].as_array().map(Vec::len) == Some(2)
+        });
+        switch_over(&daemon, &name, "{}");
+        old.wait_for_link(new);
+        servers.reverse();
     }
 }
 

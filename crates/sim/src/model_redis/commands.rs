@@ -10,7 +10,7 @@ use super::{Conn, Effect, ModelRole, Server, ServerMessage};
 
 const LOADING: &str = "the server answered \"LOADING Redis is loading the dataset in memory\"";
 const UNSUPPORTED: &str = "redis has no such state";
-const FOLLOWS_ITSELF: &str =
+pub(super) const FOLLOWS_ITSELF: &str =
     "it is the master itself under another address; it was not told to follow itself";
 
 /// A new master rewrites its configuration file after the other steps, because a disk may be slow.

@@ -13,6 +13,7 @@ use failover_core::event::CommandId;
 use failover_core::instance::{Facts, Flavor, Link, Role};
 use failover_core::time::Time;
 
+use super::commands::FOLLOWS_ITSELF;
 use super::replication::{MasterLink, ReplicaFeed};
 use super::{
     Conn, Effect, Message, ModelRole, ProcessState, Server, ServerMessage, StoredWrite, StreamPiece,
@@ -185,7 +186,10 @@ impl Server {
             }
             Command::Fence { .. } => Err(NO_FENCE),
             Command::Relink => Err(NO_RELINK),
-            Command::Follow { master, keep, .. } => {
+            Command::Follow { master, master_run_id, keep } => {
+                if *master_run_id == Some(self.run_id_text()) {
+                    return Err(FOLLOWS_ITSELF);
+                }
                 let Some(of) = self.find_peer(master) else {
                     return Ok(None);
                 };

@@ -188,7 +188,7 @@ impl Server {
         if counted {
             *keys_at = asked_at;
         }
-        let mut facts = Box::new(self.facts(now, asked_at));
+        let mut facts = Box::new(self.probed_facts(now, asked_at));
         if counted && !self.is_ledisdb() {
             facts.keys = u64::try_from(self.data.len()).ok();
         }
@@ -216,16 +216,18 @@ impl Server {
 
     /// What a replica calls its master.
     pub(super) fn master_addr(&self, of: usize) -> Addr {
-        // The nodes cannot match a name with a LedisDB server that is registered by its address.
-        if self.by_name && !(self.is_ledisdb() && self.addr.socket().is_some()) {
-            name_of(of)
-        } else {
-            self.addrs[of].clone()
-        }
+        if self.by_name { name_of(of) } else { self.addrs[of].clone() }
     }
 
     pub(crate) fn run_id_text(&self) -> Arc<str> {
         hex(self.run_id)
+    }
+
+    /// The facts in the answer to a probe, which for LedisDB include its mark.
+    pub(crate) fn probed_facts(&self, now: Time, asked_at: Time) -> Facts {
+        let mut facts = self.facts(now, asked_at);
+        facts.run_id.get_or_insert_with(|| self.run_id_text());
+        facts
     }
 
     /// The facts that the server would report now, without the key count.

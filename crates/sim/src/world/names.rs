@@ -30,7 +30,7 @@ impl World {
             },
             ProcessState::Dead => Probed::Refused,
             ProcessState::Up if is.is_serving() && !is_cut => {
-                let facts = Some(Box::new(is.facts(self.now, self.local(node))));
+                let facts = Some(Box::new(is.probed_facts(self.now, self.local(node))));
                 // A replica identifies its master even if the probe only reached the address of a
                 // proxy.
                 let recorded = self.recorded();

@@ -81,8 +81,6 @@ impl World {
                 self.add_later(false);
                 Request::Remove(vec![group.to_string()])
             }
-            // Without run ids, the nodes cannot tell that two addresses belong to one server.
-            Operation::ReplaceByNames if self.servers[0].is_ledisdb() => return,
             Operation::ReplaceByNames => {
                 self.add_later(true);
                 Request::Remove(vec![group.to_string()])

@@ -89,8 +89,7 @@ impl World {
             strangers: Strangers::draw(seed, flavor, options.draw),
             role_name: RoleName::draw(seed, options.draw && !has_names),
             has_script: options.role_name,
-            routes: has_names
-                .then(|| Routes::new(NameService::new(seed, count, flavor), options.names)),
+            routes: has_names.then(|| Routes::new(NameService::new(seed, count), options.names)),
             cut_rng: (options.cut_leader && count > 1).then(|| Rng::with_seed(seed ^ 0xc071)),
             broker: ModelBroker::new(nodes.len(), options.late_commits),
             recorded: None,

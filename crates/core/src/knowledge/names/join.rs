@@ -51,7 +51,8 @@ impl See<'_> {
 
     /// Joins a former master that was known by its address with its name, if it has died while the two had to stay apart.
     pub(crate) fn join_dead_twins(&self, entry: &mut GroupEntry) {
-        let process = |addr| self.watches.facts(addr).map(|facts| &facts.run_id);
+        let process =
+            |addr| self.watches.get(addr).map(|watch| watch.facts().map(|_| watch.process_id()));
         for (name, watch) in self.watches.iter().filter(|(name, _)| name.socket().is_none()) {
             if let Some(ip) = watch.last_address().filter(|ip| **ip != entry.master)
                 && [name, ip]

@@ -131,13 +131,14 @@ impl Task {
         }
         while let Some(main) = &mut self.main {
             let frame = main.receive().await.map_err(broken)?;
-            let taken = main
+            let mut taken = main
                 .dialogue
                 .handle_reply(frame, self.probe_context.clock.now())
                 .map_err(broken)?;
             let asked_here = matches!(taken, ReplyMeaning::Probe(0, _));
-            if asked_here && is_new {
+            if is_new && let ReplyMeaning::Probe(0, first) = &mut taken {
                 self.name_check.admit(&self.addr, &main.dialogue, &self.probe_context)?;
+                main.mark(first, self.probe_context.clock.now()).await.map_err(broken)?;
             }
             answered.push(taken);
             if asked_here {

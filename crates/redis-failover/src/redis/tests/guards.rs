@@ -6,6 +6,7 @@ use failover_core::action::{Command, Keep};
 use failover_core::event::CommandResult;
 use failover_core::instance::MinReplicas;
 
+use super::common::ServerKind;
 use super::common::scenario::on_each_kind;
 use super::real::Real;
 use super::script::Keeps;
@@ -52,4 +53,26 @@ fn a_server_that_refuses_its_fence_or_its_pause_says_why_and_is_still_promoted()
         let CommandResult::Done { facts, warnings } = &result else { panic!("{result:?}") };
         assert!(facts.is_master() && warnings[0].starts_with("CONFIG SET"), "{result:?}");
     });
+}
+
+#[test]
+fn a_ledisdb_master_is_known_by_its_mark_and_not_told_to_copy_itself() {
+    let real = Real::start(ServerKind::Ledisdb, 2, Keeps::Saves);
+    real.send(0, None, &Command::Unpause);
+    real.server(0).cmd(&["SCRIPT", "FLUSH"]);
+    let mark = real.server(0).cmd(&["EVAL", "return redis_failover_mark", "0"]);
+    let copy = Command::Follow {
+        master: real.addrs()[0].clone(),
+        master_run_id: Some(mark.into()),
+        keep: Keep::Nothing,
+    };
+    assert_refused(&real.send(0, None, &copy), "the master itself");
+
+    // A leader of an older release may get this result, and would take a mark for a run id.
+    let result = real.send(1, None, &copy);
+    assert!(
+        matches!(&result, CommandResult::Done { facts, .. } if facts.run_id.is_none()),
+        "{result:?}"
+    );
+    assert_eq!(real.server(0).offset(), 0, "the mark is not a write");
 }

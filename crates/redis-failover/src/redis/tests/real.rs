@@ -71,6 +71,7 @@ impl Real {
             .set("repl-ping-replica-period", &PING_PERIOD_SECS.to_string())
             // A server says that it is loading only between so many bytes.
             .set("loading-process-events-interval-bytes", "1024");
+        let options = if kind == ServerKind::Ledisdb { Options::new() } else { options };
         let servers: Vec<Server> = (0..servers).map(|_| Server::start(kind, &options)).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         Self {
@@ -214,9 +215,10 @@ impl Real {
             connection.greet(&addr, &Login::default(), 0, clock.now()).await.expect("it listens");
             loop {
                 let frame = connection.receive().await.expect("it answers");
-                if let ReplyMeaning::Probe(..) =
+                if let ReplyMeaning::Probe(_, mut first) =
                     connection.dialogue.handle_reply(frame, clock.now()).expect("it answers")
                 {
+                    connection.mark(&mut first, clock.now()).await.expect("it answers");
                     break;
                 }
             }
