@@ -182,9 +182,14 @@ impl See<'_> {
     /// Whether the replica that this node finds at the address of the recorded master is another server than the recorded one,
     /// as 127.0.0.1 is on each host: it follows that one, or is fed by it right now.
     pub(crate) fn is_another_server(&self, facts: &Facts, of: &Addr) -> bool {
-        let is_other = facts.run_id.is_some()
-            && self.record.master_run_id.is_some()
-            && facts.run_id != self.record.master_run_id;
+        let is_other = match facts.run_id.as_ref().zip(self.record.master_run_id.as_ref()) {
+            Some((found, recorded)) => found != recorded,
+            // The record has no marks, but one of the replicas has the same.
+            None => {
+                self.record.master.is_loopback()
+                    && self.others().any(|(addr, _)| self.is_the_master_itself(addr))
+            }
+        };
         is_other
             && match self.record.instance_called(of) {
                 Some(of) => *of == self.record.master,

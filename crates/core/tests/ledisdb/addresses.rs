@@ -69,3 +69,16 @@ fn replicas_that_follow_a_name_can_take_over_after_the_master_has_stopped_listin
     desk.kill(1);
     assert_eq!(desk.master(), 2);
 }
+
+#[test]
+fn a_leader_that_finds_a_replica_at_the_masters_loopback_address_does_not_promote_it() {
+    let mut desk = marked();
+    (desk.server(2).calls_it, desk.server(2).is_listed) = (Addr::new("10.0.0.1", 1).ok(), true);
+    desk.add(Vec::new());
+    desk.pass(3000);
+    *desk.server(1) = desk.server(2).clone();
+    desk.another_leader();
+    desk.pass(30_000);
+    assert_eq!(desk.commands, []);
+    assert_eq!(desk.entry().instances.len(), 3);
+}
