@@ -2,7 +2,8 @@
 //! flapping network must not move the master each time.
 //!
 //! Two nodes' clocks may differ, so what counts is when this node learned of a failover. After a restart it trusts the
-//! timestamps of its own failovers, and treats those of other nodes as having just happened, if they are less than an hour old.
+//! timestamps of its own failovers, and treats the last one of each other node as having just happened, if it is less than an hour
+//! old.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,12 +35,18 @@ impl RecentFailovers {
         entry: &GroupEntry,
         history: &[Arc<HistoryEntry>],
     ) {
-        for done in history.iter().filter(|entry| entry.kind == Kind::Failover) {
-            if done.outcome == Outcome::Done && done.new_master.is_some() {
-                let error = if done.leader == *me { Duration::ZERO } else { CLOCK_ERROR_MAX };
-                let latest = done.finished_at.map_or(now, |at| at + error);
-                self.note_failover(done.epoch, latest.min(now));
-            }
+        let is_done = |entry: &&Arc<HistoryEntry>| {
+            entry.kind == Kind::Failover
+                && entry.outcome == Outcome::Done
+                && entry.new_master.is_some()
+        };
+        let mut clock_errors = BTreeMap::from([(me, Duration::ZERO)]);
+        for done in history.iter().rev().filter(is_done).take(FLAPPING_FAILOVERS) {
+            let at = done.finished_at.unwrap_or(now);
+            // One error for each clock keeps the time between its failovers.
+            let error =
+                clock_errors.entry(&done.leader).or_insert(now.since(at).min(CLOCK_ERROR_MAX));
+            self.note_failover(done.epoch, (at + *error).min(now));
         }
         let open = entry.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted);
         if let Some(saga) = open.filter(|saga| saga.history.kind == Kind::Failover) {

@@ -115,6 +115,21 @@ fn failovers_of_other_nodes_from_hours_ago_are_no_flapping_after_a_restart() {
 }
 
 #[test]
+fn failovers_of_another_node_keep_their_distance_after_a_restart() {
+    for (apart_ms, diagnosis) in [(0, "Flapping"), (300_000, "Healthy")] {
+        let mut desk = Desk::new();
+        for _ in 0..3 {
+            replaced_after(&mut desk, 5000).expect("it is replaced");
+            desk.pass(apart_ms);
+        }
+        desk.me = "another";
+        desk.restart();
+        desk.pass(3000);
+        assert_eq!(desk.view().diagnosis.name, diagnosis);
+    }
+}
+
+#[test]
 fn after_a_restart_the_cooldown_starts_over_only_for_failovers_of_other_nodes() {
     let mut desk = Desk::new();
     replaced_after(&mut desk, 5000).expect("it is replaced");
