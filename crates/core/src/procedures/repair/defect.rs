@@ -151,7 +151,7 @@ fn follows_unknown(
         !facts.link_up() && facts.replication_id.as_ref().is_some_and(|id| older.contains(id));
     if see.is_fed(facts) && (!is_attached || has_moved) {
         Defect::LeaveAlone(format!(
-            "{addr} follows {of}, a replica of {master}: a chain of replicas is reported, not changed"
+            "{addr} follows {of}, a replica of {master} or an unknown address of it: a chain of replicas is reported, not changed"
         ))
     } else if see.is_fed(facts) {
         Defect::repoint(format!(

@@ -58,6 +58,11 @@ pub(super) fn announced_address(case: &Case<'_>) -> Vec<Finding> {
                 format!("{real} announces itself as {addr}"),
                 config_set_advice(real, &told.name(Parameter::AnnounceIp), real.host()),
             ),
+            None if case.group.flavor == Some(Flavor::Ledisdb) => (
+                format!("{} lists a replica as {addr}", case.group.master),
+                "let that replica connect to its master over a network that every node can reach; if the address is right, \
+                 check its -addr, the firewall and the published ports of the container".to_owned(),
+            ),
             None => (
                 format!("a replica of {} announces itself as {addr}", case.group.master),
                 "on that replica, set replica-announce-ip and replica-announce-port to an address that every node and every \

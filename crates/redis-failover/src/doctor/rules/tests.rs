@@ -551,6 +551,9 @@ fn an_instance_that_does_not_answer_is_reported_by_cause_and_role() {
         Some("10.0.0.3:1"),
     );
     assert!(announced.message.contains("a replica of 10.0.0.1:1 announces"), "{announced:?}");
+    let flavor = ward.group.flavor.replace(Flavor::Ledisdb);
+    assert!(ward.findings().iter().any(|found| found.fix.contains("check its -addr")));
+    ward.group.flavor = flavor;
     ward.examined[2].result = Err(InterviewError::Broken("it is silent".to_owned()));
     ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
     ward.examined[2].result = Err(InterviewError::Local("no descriptors".to_owned()));
