@@ -74,10 +74,19 @@ pub(super) async fn run_command(
     }
     if let Command::Follow { master_run_id: Some(run_id), .. }
     | Command::Demote { master_run_id: Some(run_id), .. } = command
-        && server.run_id.as_ref().or(connection.dialogue.mark.as_ref()) == Some(run_id)
+        && server.run_id.as_ref().or(connection.dialogue.mark.get()) == Some(run_id)
     {
         return CommandResult::Refused(
             "it is the master itself under another address; it was not told to follow itself"
+                .to_owned(),
+        );
+    }
+    if let Command::Follow { keep: Keep::Nothing, .. } = command
+        && connection.dialogue.mark.is_awaited()
+    {
+        return CommandResult::Refused(
+            "a script blocks it, so it cannot be told from the master, and its data were not replaced; restart it if the \
+             script does not end"
                 .to_owned(),
         );
     }

@@ -18,6 +18,7 @@ use super::flavor::{CommandSet, ErrorKind, MIN_REPLICAS_NAMES, ServerError, min_
 use super::info::{self, FenceStatus, Replication, ServerInfo};
 use super::key_count::KeyCount;
 use super::login::Login;
+use super::mark::MarkState;
 use super::resp::{Decoder, Frame, ReplyLimits, encode_command};
 use super::unannounced::Announcement;
 
@@ -93,8 +94,7 @@ pub(super) struct Dialogue {
     /// Its last known memory usage.
     memory: Option<Memory>,
     server: Option<ServerInfo>,
-    /// See [`super::mark`].
-    pub(super) mark: Option<Arc<str>>,
+    pub(super) mark: MarkState,
     announcement: Option<Announcement>,
     /// The reply to `PING` of the current probe.
     health: Option<Result<Health, String>>,
@@ -116,7 +116,7 @@ impl Dialogue {
             decoder: Decoder::new(),
             expected: VecDeque::new(),
             server: None,
-            mark: None,
+            mark: MarkState::Missing,
             announcement: None,
             history: None,
             resolved_addr: None,
@@ -481,7 +481,7 @@ impl Dialogue {
             announcement.note(is_announced);
         }
         self.complete_facts(&mut facts, fence);
-        facts.run_id = facts.run_id.or_else(|| self.mark.clone());
+        facts.run_id = facts.run_id.or_else(|| self.mark.get().cloned());
         facts.keys = self.keys.end_probe(facts.offset);
         let health = if health == Health::Fine { by_info } else { health };
         Ok(Probed::Replied { health, facts: Some(Box::new(facts)), socket })

@@ -9,13 +9,13 @@ use failover_core::time::Time;
 use super::connection::ServerConnection;
 use super::dial::ConnectError;
 use super::dialogue::{Broken, Dialogue};
+use super::mark::LateMark;
 use super::resp::Frame;
 
 pub(super) struct NewConnection {
     pub(super) seq: ProbeSeq,
     pub(super) begun: Time,
-    /// The last connection timed out while the server was marked, so this one does without.
-    pub(super) skips_mark: bool,
+    pub(super) late_mark: Option<LateMark>,
     pub(super) state: FreshState,
 }
 
@@ -31,6 +31,11 @@ pub(super) enum ConnectionOutput {
 }
 
 impl NewConnection {
+    /// The connection, if it is open.
+    pub(super) fn into_open(self) -> Option<ServerConnection> {
+        if let FreshState::Open(connection) = self.state { Some(connection) } else { None }
+    }
+
     /// Its dialogue, once it is open.
     pub(super) fn dialogue(&self) -> Option<&Dialogue> {
         match &self.state {

@@ -6,44 +6,110 @@
 //! The mark is a global Lua variable. It ends with the process, is not replicated, and is the same for all nodes.
 
 use std::hash::{BuildHasher, RandomState};
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::event::Probed;
 use failover_core::time::Time;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::connection::ServerConnection;
-use super::dialogue::{Broken, ReplyMeaning};
+use super::dialogue::Broken;
 use super::info;
+use super::resp::Frame;
 
 /// How long the mark may take. LedisDB runs one script at a time, and that of a client may never end.
 pub(super) const MARK_TIMEOUT: Duration = Duration::from_millis(400);
 
+/// What one connection knows of the mark of its process.
+#[derive(Debug)]
+pub(super) enum MarkState {
+    /// It was not asked for, or the server refuses scripts.
+    Missing,
+    /// Another connection has asked, and waits for the script of a client.
+    Awaited(oneshot::Receiver<Frame>),
+    Known(Arc<str>),
+}
+
+impl MarkState {
+    fn of(reply: &Frame) -> Self {
+        let text = reply.text().and_then(|text| str::from_utf8(text).ok());
+        text.and_then(info::word).map_or(Self::Missing, |text| Self::Known(text.into()))
+    }
+
+    /// The mark, if it has arrived.
+    pub(super) fn get(&mut self) -> Option<&Arc<str>> {
+        if let Self::Awaited(reply) = self {
+            match reply.try_recv() {
+                Ok(reply) => *self = Self::of(&reply),
+                Err(TryRecvError::Closed) => *self = Self::Missing,
+                Err(TryRecvError::Empty) => {}
+            }
+        }
+        if let Self::Known(mark) = self { Some(mark) } else { None }
+    }
+
+    pub(super) fn is_awaited(&self) -> bool {
+        matches!(self, Self::Awaited(_))
+    }
+}
+
+/// The mark that a blocked connection waits for, until the next connection is open.
+pub(super) struct LateMark {
+    socket: SocketAddr,
+    reply: oneshot::Receiver<Frame>,
+}
+
 impl ServerConnection {
     /// Sets or reads the mark, if the server needs one, and adds it to the `first` answer on this connection and to all later
-    /// ones. A server that refuses scripts gets none.
+    /// ones.
     pub(super) async fn mark(&mut self, first: &mut Probed, now: Time) -> Result<(), Broken> {
         let Probed::Replied { facts: Some(facts), .. } = first else { return Ok(()) };
+        let MarkState::Missing = self.dialogue.mark else { return Ok(()) };
         let offered = RandomState::new().hash_one(());
         let command = self.dialogue.server().and_then(|server| server.commands.mark(offered));
         let Some(command) = command else { return Ok(()) };
         self.command(&[command]).await?;
         let reply = self.receive().await?;
-        if let ReplyMeaning::Command(reply) = self.dialogue.handle_reply(reply, now)? {
-            let text = reply.text().and_then(|text| str::from_utf8(text).ok());
-            self.dialogue.mark = text.and_then(info::word).map(Into::into);
-            facts.run_id.clone_from(&self.dialogue.mark);
+        self.dialogue.mark = MarkState::of(&reply);
+        facts.run_id = self.dialogue.mark.get().cloned();
+        self.dialogue.handle_reply(reply, now).map(drop)
+    }
+
+    /// Goes on waiting after [`Self::mark`] has timed out, for as long as the mark is wanted. Asking again would not do: the
+    /// server keeps each connection that waits for a script, even if it is closed here.
+    pub(super) fn await_mark(mut self) -> LateMark {
+        let (socket, (mut sender, reply)) = (self.dialogue.socket(), oneshot::channel());
+        tokio::spawn(async move {
+            tokio::select! {
+                frame = self.receive() => drop(frame.map(|frame| sender.send(frame))),
+                () = sender.closed() => {}
+            }
+        });
+        LateMark { socket, reply }
+    }
+
+    /// Lets a new connection use the mark that the one before it waits for, unless a name has led it elsewhere.
+    pub(super) fn expect_mark(&mut self, late: Option<LateMark>) {
+        if let Some(late) = late.filter(|late| late.socket == self.dialogue.socket()) {
+            self.dialogue.mark = MarkState::Awaited(late.reply);
         }
-        Ok(())
     }
 
     pub(super) fn warn_if_unmarked(&self, addr: &Addr) {
         let needs_mark = self.dialogue.server().is_some_and(|server| server.commands.needs_mark);
-        if needs_mark && self.dialogue.mark.is_none() {
-            tracing::warn!(
+        match self.dialogue.mark {
+            MarkState::Missing if needs_mark => tracing::warn!(
                 "{addr} did not run the script that identifies it; make sure that no other address of its group leads to it, \
                  or it could be told to copy itself"
-            );
+            ),
+            MarkState::Awaited(_) => tracing::warn!(
+                "{addr} did not run the script that identifies it, because another one blocks it; it gets no full copy until \
+                 that ends or the server restarts"
+            ),
+            MarkState::Missing | MarkState::Known(_) => {}
         }
     }
 }

@@ -21,7 +21,7 @@ use super::dial::{ConnectError, connect};
 use super::dialogue::{Broken, ReplyMeaning};
 use super::fresh::{ConnectionOutput, FreshState, NewConnection};
 use super::login::Login;
-use super::mark::MARK_TIMEOUT;
+use super::mark::{LateMark, MARK_TIMEOUT};
 use super::name_check::NameCheck;
 use super::slot::{Slot, TaskWork};
 use super::snapshot::Snapshots;
@@ -198,15 +198,15 @@ impl Task {
                     self.login.record_attempt(false);
                     self.fresh_timeout = (self.fresh_timeout * 2).min(FRESH_TIMEOUT_MAX);
                 }
-                self.open_fresh(seq, false);
+                self.open_fresh(seq, None);
             }
         }
     }
 
-    fn open_fresh(&mut self, seq: ProbeSeq, skips_mark: bool) {
+    fn open_fresh(&mut self, seq: ProbeSeq, late_mark: Option<LateMark>) {
         let ProbeContext { resolver, clock, .. } = &*self.probe_context;
         let state = FreshState::Connecting(Box::pin(connect(self.addr.clone(), resolver.clone())));
-        self.fresh = Some(NewConnection { seq, begun: clock.now(), skips_mark, state });
+        self.fresh = Some(NewConnection { seq, begun: clock.now(), late_mark, state });
     }
 
     async fn handle_fresh(&mut self, received: ConnectionOutput) {
@@ -216,6 +216,7 @@ impl Task {
             (ConnectionOutput::Connected(Ok(mut connection)), _) => {
                 let now = self.probe_context.clock.now();
                 connection.dialogue.report_to(self.probe_context.unannounced.of(&self.addr));
+                connection.expect_mark(fresh.late_mark.take());
                 let greeted = connection.greet(&self.addr, &self.login, seq, now).await;
                 fresh.state = FreshState::Open(connection);
                 if !self.is_name_outdated {
@@ -243,12 +244,13 @@ impl Task {
                 let now = self.probe_context.clock.now();
                 let mut reply =
                     frame.and_then(|frame| connection.dialogue.handle_reply(frame, now));
-                if let Ok(ReplyMeaning::Probe(_, first)) = &mut reply
-                    && !fresh.skips_mark
-                {
+                if let Ok(ReplyMeaning::Probe(_, first)) = &mut reply {
                     match timeout(MARK_TIMEOUT, connection.mark(first, now)).await {
                         Ok(marked) => reply = marked.and(reply),
-                        Err(_) => return self.open_fresh(seq, true),
+                        Err(_) => {
+                            let blocked = self.fresh.take().and_then(NewConnection::into_open);
+                            return self.open_fresh(seq, blocked.map(ServerConnection::await_mark));
+                        }
                     }
                 }
                 match reply {
@@ -288,7 +290,7 @@ impl Task {
         self.fresh_timeout = FRESH_TIMEOUT_MIN;
         self.main = None;
         let is_refused = !accepts_login(&outcome);
-        if let Some(FreshState::Open(mut connection)) = self.fresh.take().map(|fresh| fresh.state)
+        if let Some(mut connection) = self.fresh.take().and_then(NewConnection::into_open)
             && !is_refused
         {
             connection.warn_if_unmarked(&self.addr);

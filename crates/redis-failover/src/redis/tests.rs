@@ -10,6 +10,7 @@
 pub(crate) mod common;
 mod guards;
 mod lent;
+mod marks;
 mod real;
 mod script;
 mod standing;

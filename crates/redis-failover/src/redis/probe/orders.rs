@@ -1,16 +1,20 @@
 //! How the task of a server carries out an order: on a connection that has just answered, and before the deadline.
 
 use failover_core::action::Command;
-use failover_core::event::{CommandResult, Event};
+use failover_core::event::{CommandResult, Event, ProbeSeq, Probed};
 use tokio::time::{Instant, sleep_until};
 
 use super::Task;
+use crate::clock::Clock;
 use crate::fault;
 use crate::redis::command::{ProbeReplies, REPLY_AGE_MAX, fault_before, run_command};
 use crate::redis::connection::ServerConnection;
 use crate::redis::dial::{ConnectError, connect};
 use crate::redis::dialogue::{Broken, ReplyMeaning};
 use crate::redis::order::Order;
+
+/// The number of a probe that the core has not asked for.
+const OWN_PROBE: ProbeSeq = 0;
 
 impl Task {
     pub(super) async fn handle_order(&mut self, order: Order) {
@@ -104,47 +108,64 @@ impl Task {
 
     /// Makes sure that the connection has answered a moment ago.
     async fn ensure_responsive(&mut self, answered: &mut ProbeReplies) -> Result<(), String> {
-        let now = self.probe_context.clock.now();
-        let last_reply = self.main.as_ref().and_then(|main| main.dialogue.last_reply());
-        if last_reply.is_some_and(|at| now.since(at) <= REPLY_AGE_MAX) {
+        let clock = self.probe_context.clock;
+        let Some(main) = &mut self.main else { return self.open_main(answered).await };
+        if main.dialogue.last_reply().is_some_and(|at| clock.now().since(at) <= REPLY_AGE_MAX) {
             return Ok(());
         }
-        let broken = |broken| match broken {
-            Broken::Ended => "the connection ended".to_owned(),
-            Broken::Garbage(what) => what,
-            Broken::Rejected(_) => "the server refuses all clients".to_owned(),
-        };
-        let is_new = self.main.is_none();
-        if is_new {
-            let opened = connect(self.addr.clone(), self.probe_context.resolver.clone()).await;
-            let mut connection = opened.map_err(|error| match error {
-                ConnectError::Refused => "connection refused".to_owned(),
-                ConnectError::Local(why)
-                | ConnectError::Unreachable(why)
-                | ConnectError::Unresolved(why) => why,
-            })?;
-            connection.dialogue.report_to(self.probe_context.unannounced.of(&self.addr));
-            connection.greet(&self.addr, &self.login, 0, now).await.map_err(broken)?;
-            self.main = Some(connection);
-        } else if let Some(main) = &mut self.main {
-            main.send_probe(0, now).await.map_err(broken)?;
+        main.send_probe(OWN_PROBE, clock.now()).await.map_err(explain)?;
+        let outcome = own_answer(main, clock, answered).await.map_err(explain)?;
+        answered.push(ReplyMeaning::Probe(OWN_PROBE, outcome));
+        Ok(())
+    }
+
+    /// Opens a connection. It is stored last: if the deadline ends this earlier, its server is not identified.
+    async fn open_main(&mut self, answered: &mut ProbeReplies) -> Result<(), String> {
+        let (addr, context) = (&self.addr, &self.probe_context);
+        let opened = connect(addr.clone(), context.resolver.clone()).await;
+        let mut main = opened.map_err(|error| match error {
+            ConnectError::Refused => "connection refused".to_owned(),
+            ConnectError::Local(why)
+            | ConnectError::Unreachable(why)
+            | ConnectError::Unresolved(why) => why,
+        })?;
+        main.dialogue.report_to(context.unannounced.of(addr));
+        let identified = async {
+            main.greet(addr, &self.login, OWN_PROBE, context.clock.now()).await.map_err(explain)?;
+            let mut first =
+                own_answer(&mut main, context.clock, answered).await.map_err(explain)?;
+            self.name_check.admit(addr, &main.dialogue, context)?;
+            main.mark(&mut first, context.clock.now()).await.map_err(explain)?;
+            main.warn_if_unmarked(addr);
+            answered.push(ReplyMeaning::Probe(OWN_PROBE, first));
+            main.set_client_name().await.map_err(explain)
         }
-        while let Some(main) = &mut self.main {
-            let frame = main.receive().await.map_err(broken)?;
-            let mut taken = main
-                .dialogue
-                .handle_reply(frame, self.probe_context.clock.now())
-                .map_err(broken)?;
-            let asked_here = matches!(taken, ReplyMeaning::Probe(0, _));
-            if is_new && let ReplyMeaning::Probe(0, first) = &mut taken {
-                self.name_check.admit(&self.addr, &main.dialogue, &self.probe_context)?;
-                main.mark(first, self.probe_context.clock.now()).await.map_err(broken)?;
-            }
-            answered.push(taken);
-            if asked_here {
-                return if is_new { main.set_client_name().await.map_err(broken) } else { Ok(()) };
-            }
+        .await;
+        self.main = Some(main);
+        identified
+    }
+}
+
+/// Waits for the answer to [`OWN_PROBE`], and collects those before it.
+async fn own_answer(
+    connection: &mut ServerConnection,
+    clock: Clock,
+    answered: &mut ProbeReplies,
+) -> Result<Probed, Broken> {
+    loop {
+        let frame = connection.receive().await?;
+        let reply = connection.dialogue.handle_reply(frame, clock.now())?;
+        if let ReplyMeaning::Probe(OWN_PROBE, outcome) = reply {
+            return Ok(outcome);
         }
-        Err("the connection ended".to_owned())
+        answered.push(reply);
+    }
+}
+
+fn explain(broken: Broken) -> String {
+    match broken {
+        Broken::Ended => "the connection ended".to_owned(),
+        Broken::Garbage(what) => what,
+        Broken::Rejected(_) => "the server refuses all clients".to_owned(),
     }
 }

@@ -12,7 +12,7 @@ use super::real::Real;
 use super::script::Keeps;
 
 #[track_caller]
-fn assert_refused(result: &CommandResult, words: &str) {
+pub(super) fn assert_refused(result: &CommandResult, words: &str) {
     assert!(matches!(result, CommandResult::Refused(why) if why.contains(words)), "{result:?}");
 }
 

@@ -24,7 +24,7 @@ use crate::redis::{
 };
 use crate::resolve::Resolver;
 
-struct LendingLoop {
+pub(super) struct LendingLoop {
     instances: Instances,
     lanes: EventReceivers,
     heard: VecDeque<Event>,
@@ -32,11 +32,12 @@ struct LendingLoop {
     group: GroupName,
     clock: Clock,
     seq: ProbeSeq,
+    pub(super) command_timeout: Duration,
 }
 
 /// The source of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum By {
+pub(super) enum By {
     Task,
     Loop,
 }
@@ -59,7 +60,7 @@ impl ProbeContext {
 }
 
 impl LendingLoop {
-    fn of(server: &Server) -> Self {
+    pub(super) fn of(server: &Server) -> Self {
         let (context, lanes) = ProbeContext::of_single_node();
         let clock = context.clock;
         let addr: Addr = server.addr().parse().expect("an address");
@@ -72,10 +73,11 @@ impl LendingLoop {
             addr,
             clock,
             seq: 0,
+            command_timeout: PATIENCE,
         }
     }
 
-    async fn next(&mut self) -> (Event, By) {
+    pub(super) async fn next(&mut self) -> (Event, By) {
         let next = async {
             loop {
                 if let Some(event) = self.heard.pop_front() {
@@ -93,21 +95,26 @@ impl LendingLoop {
     }
 
     /// Sends a command, which is only meant for the process `run_id` if that is given.
-    fn order(&mut self, id: CommandId, run_id: Option<&str>, command: Command) {
+    pub(super) fn order(&mut self, id: CommandId, run_id: Option<&str>, command: Command) {
         let order = Order {
             run_id: run_id.map(Into::into),
             command,
             token: SOLO_TOKEN,
-            deadline: self.clock.now() + Duration::from_secs(10),
+            deadline: self.clock.now() + self.command_timeout,
             by: OrderedBy::Loop(self.group.clone(), id),
         };
         self.instances.order(&self.group, &self.addr, order);
     }
 
-    /// Probes the server, and returns whether the loop or the task received the reply.
-    async fn ask(&mut self) -> By {
+    /// Probes the server without waiting for the reply.
+    pub(super) fn probe(&mut self) {
         self.seq += 1;
         self.instances.probe(&self.group, &self.addr, self.seq, false);
+    }
+
+    /// Probes the server, and returns whether the loop or the task received the reply.
+    async fn ask(&mut self) -> By {
+        self.probe();
         loop {
             match self.next().await {
                 (Event::Probed { seq, outcome: Probed::Replied { facts, .. }, .. }, by) => {
