@@ -128,7 +128,7 @@ impl Watch {
             Probed::Replied { health, mut facts, socket } => {
                 let (before, mut changed) = (self.last_reply, false);
                 if let Some(facts) = &mut facts {
-                    changed = self.mark.take_from(facts);
+                    changed = self.mark.take_from(now, facts);
                     self.resolution.note_process(facts);
                 }
                 changed |= self.replied(now, asked_at, health, facts, policy);

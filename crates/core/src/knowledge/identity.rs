@@ -63,7 +63,7 @@ impl GroupEntry {
     /// Whether a master lists a replica at `to`, another port of its host, and not at `from`. A replica announces the port
     /// that fits the way it replicates, with or without TLS, so that is where the others can follow it.
     pub(crate) fn has_moved(&self, master: &Facts, from: &Addr, to: &Addr) -> bool {
-        let Role::Master { replicas } = &master.role else { return false };
+        let replicas = master.replicas();
         let aliases = self.instances.get(from).into_iter().flat_map(|known| &known.aliases);
         let mut before = aliases.filter(|alias| alias.port() == from.port()).chain([from]);
         from.port() != to.port()

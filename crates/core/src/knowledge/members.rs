@@ -29,6 +29,8 @@ struct Member {
     interim: Option<Interim>,
     /// It accepted writes as a second master and has not loaded a full copy since, and servers of its kind do not detect that.
     has_diverged: bool,
+    /// The master has listed it ever since it was down, so the list may show a link that has ended.
+    has_stale_listing: bool,
     /// The key count of the last process at this address that belonged to the group and has ended. Other processes do not
     /// count, or a foreign server would vouch for itself by restarting.
     keys_left: u64,
@@ -111,6 +113,10 @@ impl Members {
             } else if watch.current().is_some() {
                 member.second_master = None;
             }
+            if member.has_stale_listing || watches.is_down(addr) {
+                let master = watches.facts(&entry.master);
+                member.has_stale_listing = master.is_some_and(|it| entry.is_listed_by(it, addr));
+            }
             member.update_interim(entry, watches, addr, watch);
         }
     }
@@ -134,6 +140,10 @@ impl Members {
         if let Some(member) = self.0.get_mut(addr) {
             member.second_master = None;
         }
+    }
+
+    pub(crate) fn has_stale_listing(&self, addr: &Addr) -> bool {
+        self.0.get(addr).is_some_and(|member| member.has_stale_listing)
     }
 
     pub(crate) fn has_diverged(&self, addr: &Addr) -> bool {

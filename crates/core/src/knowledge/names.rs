@@ -117,19 +117,23 @@ impl See<'_> {
         // exception, because a master that is alive must not be forgotten.
         let may_move =
             !has_listed_names || name == master || !entry.is_listed_name(name) && is_promoted;
-        let ran_beside = watch.has_process_of(there)
-            && watch
-                .former_address()
-                .is_some_and(|left| there.same_process_since() <= left.certain_at);
+        let left_beside = watch.former_address().filter(|left| {
+            watch.has_process_of(there) && there.same_process_since() <= left.certain_at
+        });
+        if left_beside
+            .is_some_and(|left| may_move || left.was_settled && !entry.is_listed_name(name))
+        {
+            return true;
+        }
         if to.socket().is_some() {
             let is_about_master = name == master || watch.is_master() || entry.has_been_master(to);
-            return may_move && ran_beside || !has_listed_names && is_about_master;
+            return !has_listed_names && is_about_master;
         }
         // This node has started after the old master died.
         let follows_failover = is_promoted
             && entry.has_been_master(name)
             && [watch, there].iter().all(|watch| watch.is_first_process());
-        may_move && (ran_beside || follows_failover) || self.is_settled(to)
+        may_move && follows_failover || self.is_settled(to)
     }
 
     /// Whether an instance is at this address now. An instance that is known by a name may have been there once.

@@ -16,7 +16,7 @@ use crate::watch::Watch;
 mod copies;
 mod register;
 
-use copies::CopiedAfterLoss;
+use copies::{CopiedAfterLoss, CopyReceivers};
 pub(crate) use register::register;
 
 /// What is remembered between two looks. It outlives a change of leader.
@@ -25,6 +25,7 @@ pub(crate) struct Learning {
     /// The master lists a replica that another group owns, perhaps not for long.
     lists_stranger: bool,
     copied_after_loss: CopiedAfterLoss,
+    copy_receivers: CopyReceivers,
 }
 
 impl Learning {
@@ -42,6 +43,7 @@ impl Learning {
         learn_from_replicas(plan, &mut entry);
         copies::learn_of_own_data(plan, &mut entry);
         self.copied_after_loss.learn(plan, &mut entry);
+        self.copy_receivers.learn(see, &mut entry);
         copies::learn_of_busy_replicas(plan, &mut entry);
         let history = see.record_of_loss();
         // The restart of a server without a run id changes nothing in the entry.
@@ -140,8 +142,11 @@ fn learn_names(see: &See<'_>, entry: &mut GroupEntry) {
             continue;
         };
         if entry.is_listed_by(master, addr) {
-            // Without histories, only its age shows that an answer is about the previous master.
-            let is_current = facts.replication_id.is_some() || Some(facts.asked_at) >= listed_since;
+            // Without histories, an old answer or an old entry in the list can give it the name of the previous master.
+            let may_take =
+                entry.instance_called(name).is_none() || !see.members.has_stale_listing(addr);
+            let is_current =
+                facts.replication_id.is_some() || may_take && Some(facts.asked_at) >= listed_since;
             // Its previous master may still list it for a moment.
             if is_current
                 && master.asked_at >= watch.standing_since()

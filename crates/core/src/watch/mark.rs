@@ -1,7 +1,7 @@
 //! Which process answers. Redis reports a run id. LedisDB has none, but the driver can leave a mark in its process.
 //!
-//! A mark only shows that two addresses lead to one server. It may be missing on any connection, and nodes of older releases
-//! read none. So it is kept out of the facts, the record and the answers to other nodes.
+//! A mark may be missing on any connection, and nodes of older releases read none. So it is kept out of the facts, the record
+//! and all messages to other nodes.
 
 use std::sync::Arc;
 
@@ -13,19 +13,23 @@ use crate::time::Time;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Mark {
     text: Option<Arc<str>>,
+    /// When it was read first.
+    since: Time,
     replaced_at: Option<Time>,
 }
 
 impl Mark {
     /// Takes the mark out of the answer to a probe. Returns whether it has changed.
-    pub(super) fn take_from(&mut self, facts: &mut Facts) -> bool {
+    pub(super) fn take_from(&mut self, now: Time, facts: &mut Facts) -> bool {
         let text = if facts.has_run_id() { None } else { facts.run_id.take() };
-        let has_changed = text != self.text;
-        if has_changed && text.is_some() && self.text.is_some() {
+        if text == self.text {
+            return false;
+        }
+        if text.is_some() && self.text.is_some() {
             self.replaced_at = Some(facts.asked_at);
         }
-        self.text = text;
-        has_changed
+        (self.text, self.since) = (text, now);
+        true
     }
 }
 
@@ -37,9 +41,23 @@ impl Facts {
 }
 
 impl Watch {
+    /// The mark of the process that was read last.
+    pub(crate) fn mark(&self) -> Option<&Arc<str>> {
+        self.mark.text.as_ref()
+    }
+
     /// The run id or the mark of the process that was read last.
     pub(crate) fn process_id(&self) -> Option<&Arc<str>> {
-        self.facts()?.run_id.as_ref().or(self.mark.text.as_ref())
+        self.facts()?.run_id.as_ref().or(self.mark())
+    }
+
+    /// Since when it is certain that the same process answers. Without an id, each broken connection may hide a restart.
+    pub(crate) fn same_process_since(&self) -> Time {
+        match (self.mark(), self.process_id()) {
+            (Some(_), _) => self.mark.since,
+            (None, Some(_)) => self.process_since,
+            (None, None) => self.process_since.max(self.doubted_at),
+        }
     }
 
     /// Whether the same process was read last at both addresses.

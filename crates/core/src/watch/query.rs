@@ -96,14 +96,6 @@ impl Watch {
         self.watched_since
     }
 
-    /// Since when it is certain that the same process answers. Without a run id, each broken connection may hide a restart.
-    pub(crate) fn same_process_since(&self) -> Time {
-        match self.facts().is_some_and(|facts| facts.run_id.is_some()) {
-            true => self.process_since,
-            false => self.process_since.max(self.doubted_at),
-        }
-    }
-
     /// The latest time at which the instance provably received data from its master.
     pub fn heard_master(&self) -> Option<Time> {
         self.heard_master

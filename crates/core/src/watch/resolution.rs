@@ -16,6 +16,8 @@ pub(super) struct Resolution {
     run_id: Option<Arc<str>>,
     /// The first and the last of the recent answers after which the process may have been replaced.
     interrupted: Option<(Time, Time)>,
+    /// Since when that process had answered.
+    process_since: Time,
     former: Option<Box<FormerAddress>>,
 }
 
@@ -27,6 +29,8 @@ pub(crate) struct FormerAddress {
     pub(crate) at: Time,
     /// When that was certainly the server of the name. A later one may have been given the address while the name was outdated.
     pub(crate) certain_at: Time,
+    /// The last server there had the name for so long that the name cannot have been outdated.
+    pub(crate) was_settled: bool,
 }
 
 impl Resolution {
@@ -43,13 +47,19 @@ impl Resolution {
         process_since: Time,
     ) {
         let left = self.at.replace(Arc::clone(socket)).filter(|left| left != socket);
+        let began = std::mem::replace(&mut self.process_since, process_since);
         let Some(at) = before.filter(|at| left.is_some() || *at < process_since) else { return };
         let recent = self.interrupted.filter(|(_, last)| at.since(*last) < NAME_OUTDATED_MAX);
         let certain_at = recent.map_or(at, |(first, _)| first);
         self.interrupted = Some((certain_at, at));
         if let Some(left) = left {
-            self.former =
-                Some(Box::new(FormerAddress { addr: Addr::clone(&left), at, certain_at }));
+            let was_settled = at.since(began) >= NAME_OUTDATED_MAX;
+            self.former = Some(Box::new(FormerAddress {
+                addr: Addr::clone(&left),
+                at,
+                certain_at,
+                was_settled,
+            }));
         }
     }
 }

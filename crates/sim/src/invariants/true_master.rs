@@ -69,6 +69,8 @@ impl TrueMaster {
             // A registration follows a chain of replicas one address at a time.
             && entry.confirmed
             && let Some(new) = truth.index(&entry.master)
+            // A server that gets another name was the recorded master before.
+            && entry.instance_of(&before.master) != Some(&entry.master)
             && truth.servers[new].role() != ModelRole::Master
             // Changes since the server was read do not count.
             && truth.servers[new].running() == ProcessState::Up

@@ -2,8 +2,10 @@
 //! writes, lost its order to copy, or its master's data was replaced. Also finds those that need no repair after their copy.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::addr::Addr;
+use crate::knowledge::See;
 use crate::knowledge::copies::awaits_full_copy;
 use crate::knowledge::reign::Restarted;
 use crate::plan::Plan;
@@ -98,4 +100,35 @@ impl CopiedAfterLoss {
             }
         }
     }
+}
+
+/// The mark of the process that took the last full copy of each instance.
+#[derive(Debug, Default)]
+pub(super) struct CopyReceivers(BTreeMap<Addr, Arc<str>>);
+
+impl CopyReceivers {
+    /// An outdated name can lead the order for a copy to another server. When the name reaches its own server, and the other one
+    /// answers as another instance, the copy is still owed.
+    pub(super) fn learn(&mut self, see: &See<'_>, entry: &mut GroupEntry) {
+        self.0.retain(|addr, _| {
+            let is_replica = *addr != entry.master && entry.instances.contains_key(addr);
+            is_replica && see.copy_state(addr) != Some(FullCopy::Owed)
+        });
+        for (addr, watch) in see.others() {
+            let Some(mark) = watch.mark() else { continue };
+            match self.0.get(addr) {
+                None if see.copy_state(addr) == Some(FullCopy::Told) => {
+                    self.0.insert(addr.clone(), Arc::clone(mark));
+                }
+                Some(receiver) if receiver != mark && answers(see, receiver) => {
+                    entry.edit(addr, |known| known.copy = Some(FullCopy::Owed));
+                }
+                Some(_) | None => {}
+            }
+        }
+    }
+}
+
+fn answers(see: &See<'_>, mark: &Arc<str>) -> bool {
+    see.watches.values().any(|watch| watch.serves() && watch.mark() == Some(mark))
 }
