@@ -43,6 +43,12 @@ impl<K: Ord + Clone> Claims<K> {
         }
     }
 
+    /// The groups that claim a key, when there are several.
+    fn rivals(&self, thing: &K) -> impl Iterator<Item = &GroupName> {
+        let others = self.others.get(thing);
+        others.into_iter().flat_map(|others| others.iter().chain(self.owner.get(thing)))
+    }
+
     fn give_up(&mut self, thing: &K, name: &GroupName) {
         let others = self.others.get_mut(thing);
         if self.owner.get(thing) != Some(name) {
@@ -96,10 +102,21 @@ impl Owners {
         self.addrs.owner.get(addr)
     }
 
+    /// The groups that have an address of this master, when there are several. They have recorded it at the same time.
+    pub(crate) fn claimants_of_master<'a>(
+        &'a self,
+        entry: &'a GroupEntry,
+    ) -> impl Iterator<Item = &'a GroupName> {
+        // This is asked after every event, and hardly any address is disputed.
+        let disputed = self.addrs.others.keys();
+        disputed
+            .filter(|addr| entry.instance_of(addr) == Some(&entry.master))
+            .flat_map(|addr| self.addrs.rivals(addr))
+    }
+
     /// The groups whose masters had this history, when there are several.
     pub(crate) fn sharers(&self, id: &ReplicationId) -> impl Iterator<Item = &GroupName> {
-        let others = self.histories.others.get(id);
-        others.into_iter().flat_map(|others| others.iter().chain(self.histories.owner.get(id)))
+        self.histories.rivals(id)
     }
 
     /// The group whose masters had this history, if there is exactly one such group.

@@ -32,7 +32,7 @@ impl Fleet {
             self.apply_to_group(now, change, mine);
         }
         if let Some(ProposalId::Fleet(seq)) = id {
-            self.request_committed(seq);
+            self.request_committed(now, seq);
         }
     }
 

@@ -36,7 +36,10 @@ impl Fleet {
             .into_iter()
             .flatten()
             .find_map(|addr| self.owners.of(addr).filter(|owner| *owner != name));
-        if let Some(owner) = owner.cloned() {
+        let rival = self.owners.claimants_of_master(group.entry()).find(|other| {
+            *other < name || self.record.entry(other).is_some_and(|entry| entry.confirmed)
+        });
+        if let Some(owner) = owner.or(rival).cloned() {
             self.merge(name, &owner);
         }
     }
@@ -69,7 +72,8 @@ impl Fleet {
     fn remove_for(&mut self, name: &GroupName, owner: &GroupName) {
         let idle = self.record.entry(name).is_some_and(|entry| entry.saga.is_none());
         let Some(token) = self.leadership.token().filter(|_| idle) else { return };
-        if self.proposals.merging().contains(name) {
+        // Two groups may each find that they belong to the other.
+        if [name, owner].iter().any(|group| self.proposals.merging().contains(*group)) {
             return;
         }
         let what = format!("{name} belongs to the group {owner}, which is already monitored");

@@ -3,9 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::action::Action;
+use crate::addr::Addr;
 use crate::event::{ProposalId, Request, RequestId};
 use crate::node::{GroupName, Token};
 use crate::record::Change;
+
+/// Maximum number of requests that wait for one registration.
+const WAITING_MAX: usize = 1024;
 
 /// What a proposal of the fleet is for.
 #[derive(Debug)]
@@ -22,6 +26,44 @@ pub(super) struct Proposals {
     last_id: u64,
     pending: BTreeMap<u64, Purpose>,
     merging: BTreeSet<GroupName>,
+    registrations: BTreeMap<u64, PendingRegistration>,
+}
+
+/// A proposal that registers groups. The broker only detects two changes of the same group, not two groups with the same server.
+#[derive(Debug)]
+pub(super) struct PendingRegistration {
+    claim: Claim,
+    waiting: Vec<(RequestId, Request)>,
+}
+
+/// The addresses whose owners decide what a request does.
+#[derive(Debug)]
+enum Claim {
+    All,
+    Only(BTreeSet<Addr>),
+}
+
+impl Claim {
+    fn of(request: &Request) -> Option<Self> {
+        if let Request::Add(specs) | Request::AddPaused { groups: specs, .. } = request {
+            let addrs = specs.iter().flat_map(|spec| spec.replicas.iter().chain([&spec.master]));
+            return Some(Self::Only(addrs.cloned().collect()));
+        }
+        matches!(request, Request::Replace(_)).then_some(Self::All)
+    }
+
+    fn overlaps(&self, other: &Self) -> bool {
+        !matches!((self, other), (Self::Only(one), Self::Only(two)) if one.is_disjoint(two))
+    }
+}
+
+impl PendingRegistration {
+    /// Lets a request wait for the outcome. Returns whether there was room.
+    pub(super) fn enqueue(&mut self, id: RequestId, request: Request) -> bool {
+        let has_room = self.waiting.len() < WAITING_MAX;
+        self.waiting.extend(has_room.then_some((id, request)));
+        has_room
+    }
 }
 
 impl Proposals {
@@ -31,13 +73,26 @@ impl Proposals {
             self.merging.insert(name.clone());
         }
         self.last_id += 1;
+        if let Purpose::Request { request, .. } = &purpose
+            && let Some(claim) = Claim::of(request)
+        {
+            self.registrations
+                .insert(self.last_id, PendingRegistration { claim, waiting: Vec::new() });
+        }
         self.pending.insert(self.last_id, purpose);
         Action::Propose { id: ProposalId::Fleet(self.last_id), token, changes }
     }
 
-    /// Takes a proposal whose outcome has arrived.
-    pub(super) fn close(&mut self, id: u64) -> Option<Purpose> {
-        self.pending.remove(&id)
+    /// The registration whose outcome must be known before this request is handled.
+    pub(super) fn obstacle_to(&mut self, request: &Request) -> Option<&mut PendingRegistration> {
+        let claim = Claim::of(request)?;
+        self.registrations.values_mut().rfind(|pending| pending.claim.overlaps(&claim))
+    }
+
+    /// Takes a proposal whose outcome has arrived, and the requests that have waited for it.
+    pub(super) fn close(&mut self, id: u64) -> Option<(Purpose, Vec<(RequestId, Request)>)> {
+        let waiting = self.registrations.remove(&id).map(|registration| registration.waiting);
+        Some((self.pending.remove(&id)?, waiting.unwrap_or_default()))
     }
 
     /// The groups whose removal was proposed because they are part of another group.

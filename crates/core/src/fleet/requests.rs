@@ -26,6 +26,14 @@ impl Fleet {
             self.answer(id, Answer::Refused { code: RefusalCode::NoLeader, message });
             return;
         };
+        if let Some(earlier) = self.proposals.obstacle_to(&request) {
+            if !earlier.enqueue(id, request) {
+                let message =
+                    "too many registrations are waiting; nothing was done, try again".to_owned();
+                self.answer(id, Answer::Refused { code: RefusalCode::Busy, message });
+            }
+            return;
+        }
         let changes = match &request {
             Request::Add(specs) => self.add(specs, &BTreeSet::new()),
             Request::AddPaused { groups, paused, reason } => self
@@ -78,15 +86,18 @@ impl Fleet {
         self.with_group(now, name, |group, ctx| group.accept_request(ctx, id, change));
     }
 
-    pub(super) fn request_committed(&mut self, proposal: u64) {
-        match self.proposals.close(proposal) {
-            Some(Purpose::Request { id, .. }) => self.answer(id, Answer::Done),
-            Some(Purpose::Merge(_)) | None => {}
+    pub(super) fn request_committed(&mut self, now: Time, proposal: u64) {
+        let Some((purpose, waiting)) = self.proposals.close(proposal) else { return };
+        if let Purpose::Request { id, .. } = purpose {
+            self.answer(id, Answer::Done);
+        }
+        for (id, request) in waiting {
+            self.try_request(now, id, request, 0);
         }
     }
 
     pub(super) fn request_lost(&mut self, now: Time, proposal: u64, lost: Uncommitted, why: &str) {
-        let Some(purpose) = self.proposals.close(proposal) else { return };
+        let Some((purpose, waiting)) = self.proposals.close(proposal) else { return };
         match (purpose, lost) {
             (Purpose::Request { id, request, tries }, Uncommitted::Certainly)
                 if tries < TRIES_MAX =>
@@ -105,6 +116,17 @@ impl Fleet {
                 self.answer(id, Answer::unknown(message));
             }
             (Purpose::Merge(name), _) => self.not_merged(now, &name),
+        }
+        for (id, request) in waiting {
+            match lost {
+                Uncommitted::Certainly => self.try_request(now, id, request, 0),
+                Uncommitted::Possibly => {
+                    let message = format!(
+                        "nothing was done, because the outcome of another registration is unknown ({why}); try again"
+                    );
+                    self.answer(id, Answer::Refused { code: RefusalCode::NoQuorum, message });
+                }
+            }
         }
     }
 

@@ -6,8 +6,7 @@ use super::{Context, Group};
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode, RequestId, Tunable};
 use crate::instance::Facts;
-use crate::node::GroupName;
-use crate::node::NodeId;
+use crate::node::{GroupName, NodeId};
 use crate::owners::Owners;
 use crate::policy::Policy;
 use crate::procedures::request::RequestedChange;
@@ -185,15 +184,17 @@ impl Group {
         self.knowledge.watches.current(&self.entry().master)?.follows()
     }
 
-    /// Whether the master of another group is this one's, and answers as a master to both.
+    /// Whether the master of another group is this one's: it has the same address, or answers as a master to both.
     pub(crate) fn has_master_of(&self, other: &Self) -> bool {
         let [ours, theirs] = [self, other].map(|group| {
             group.knowledge.watches.serving(&group.entry().master).filter(|it| it.is_master())
         });
-        ours.zip(theirs).is_some_and(|(a, b)| a.is_twin_of(b))
+        self.entry().master == other.entry().master
+            || ours.zip(theirs).is_some_and(|(a, b)| a.is_twin_of(b))
     }
 
-    /// The other groups that may have the same master. They share its history, or own its replicas if it has no history.
+    /// The other groups that may have the same master. They share its address or its history, or own its replicas if it has no
+    /// history.
     pub(crate) fn possible_twins<'a>(
         &'a self,
         owners: &'a Owners,
@@ -203,7 +204,8 @@ impl Group {
         let by_replicas =
             master.into_iter().flat_map(Facts::replicas).filter_map(|addr| owners.of(addr));
         let by_history = history.into_iter().flat_map(|id| owners.sharers(id));
-        by_history.chain(by_replicas).filter(|name| **name != self.knowledge.name)
+        let by_address = owners.claimants_of_master(self.entry());
+        by_address.chain(by_history).chain(by_replicas).filter(|name| **name != self.knowledge.name)
     }
 
     /// Whether the server that answered at one of this group's addresses is known not to be its instance.

@@ -31,11 +31,13 @@ pub(crate) struct Desk {
     pub(crate) keys: BTreeMap<Addr, u64>,
     /// The result of probing an address at which no server runs.
     pub(crate) without_server: Probed,
-    answers: Vec<Answer>,
+    pub(crate) answers: Vec<Answer>,
     /// The servers that the core sent a command, if the test expects any.
     pub(crate) commanded: Option<Vec<u16>>,
     /// Proposals that wait until there is no other work, as with a slow broker.
-    proposed: Vec<Event>,
+    pub(crate) proposed: Vec<Event>,
+    /// Proposals wait until the test passes them on.
+    pub(crate) holds_proposals: bool,
     /// The addresses that host names resolve to.
     pub(crate) sockets: BTreeMap<Addr, Addr>,
     /// The broker loses the next proposal whose description contains this text.
@@ -84,6 +86,7 @@ impl Desk {
             answers: Vec::new(),
             commanded: None,
             proposed: Vec::new(),
+            holds_proposals: false,
             sockets: BTreeMap::new(),
             loses: None,
         };
@@ -123,7 +126,7 @@ impl Desk {
     fn drain(&mut self) {
         loop {
             let Some(action) = self.fleet.poll() else {
-                if self.proposed.is_empty() {
+                if self.holds_proposals || self.proposed.is_empty() {
                     return;
                 }
                 for event in std::mem::take(&mut self.proposed) {

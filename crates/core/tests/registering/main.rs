@@ -1,6 +1,7 @@
 //! Registration at the level of the fleet: which group an address resolves to, and what a
 //! registration never undoes.
 
+mod concurrent;
 mod desk;
 mod hosts;
 mod moving_addresses;

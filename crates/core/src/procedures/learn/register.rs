@@ -9,6 +9,10 @@ use crate::record::{GroupEntry, Known};
 pub(crate) fn register(plan: &mut Plan<'_>) {
     let see = plan.see;
     let master = &see.record.master;
+    if see.ctx.owners.claimants_of_master(&see.record).next().is_some() {
+        // The fleet removes one of the groups.
+        return plan.wake_at(see.now + see.policy.check_interval);
+    }
     if see.watches.is_down(master) {
         register_dead(plan);
         return start_again(plan);
