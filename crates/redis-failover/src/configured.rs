@@ -8,6 +8,7 @@ use failover_core::event::{Answer, GroupSpec, RefusalCode, Request};
 use failover_core::fleet::Policies;
 use failover_core::node::GroupName;
 
+use crate::broker::Broker;
 use crate::config::{Config, ConfigError, GroupConfig, SavedState};
 use crate::open_files::instance_capacity;
 use crate::published::Published;
@@ -40,8 +41,34 @@ pub(crate) fn registration_request(config: &Config) -> Result<Option<Request>, S
     }))
 }
 
+/// Adds the masters that the original redis-failover stored under the same path. They come last, so that a configured group
+/// keeps its name, and in the same request, because the first one replaces the stored list.
+pub(crate) async fn with_inherited(
+    request: Option<Request>,
+    state: SavedState,
+    broker: Broker,
+) -> Option<Request> {
+    let (SavedState::Existing, Broker::External(broker)) = (state, broker) else { return request };
+    let masters = broker.inherited().await;
+    if masters.is_empty() {
+        return request;
+    }
+    tracing::info!("{} masters from an earlier run are still monitored", masters.len());
+    let mut request = request.unwrap_or(Request::Add(Vec::new()));
+    if let Request::Add(specs) | Request::AddPaused { groups: specs, .. } = &mut request {
+        let spec = |master| GroupSpec { name: None, master, replicas: Vec::new() };
+        specs.extend(masters.into_iter().map(spec));
+    }
+    Some(request)
+}
+
 /// Registers the configured groups once, as soon as there is a leader.
-pub(crate) async fn register(requests: Requests, mut request: Request, published: Arc<Published>) {
+pub(crate) async fn register(
+    requests: Requests,
+    request: impl Future<Output = Option<Request>>,
+    published: Arc<Published>,
+) {
+    let Some(mut request) = request.await else { return };
     while let Err(why) = ask_until_answered(&requests, &request).await {
         if !skip_registered(&mut request, &published) {
             return tracing::error!("the configured groups were refused: {why}");
@@ -51,10 +78,7 @@ pub(crate) async fn register(requests: Requests, mut request: Request, published
 }
 
 /// Repeats a request until a leader has carried it out. The error says why it never will.
-pub(crate) async fn ask_until_answered(
-    requests: &Requests,
-    request: &Request,
-) -> Result<(), String> {
+async fn ask_until_answered(requests: &Requests, request: &Request) -> Result<(), String> {
     use RefusalCode::{Busy, NoLeader, NoQuorum, UnknownOutcome};
     loop {
         match requests.ask(request.clone()).await {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
-use failover_core::event::{Event, GroupSpec, Request};
+use failover_core::event::Event;
 use failover_core::node::NodeId;
 use futures_util::future::join_all;
 use tokio::net::{TcpListener, lookup_host};
@@ -19,7 +19,6 @@ use crate::broker::{Broker, Ended};
 use crate::clock::Clock;
 use crate::cluster::{Cluster, MultiNodeCluster, NodeListener};
 use crate::config::{BrokerKind, Config, ListenAddr, SavedState};
-use crate::configured::ask_until_answered;
 use crate::events::Events;
 use crate::http_addr::HttpAddr;
 use crate::node_calls::{self, Ask, Inbound, NodeCalls, Reply};
@@ -126,14 +125,6 @@ impl MemberParts {
         tasks.push(tokio::spawn(serve(here, secret, broker.clone(), listener, stopped)));
         let end = stop_when_broker_ends(broker.clone(), several.clone(), Arc::clone(&context.stop));
         tasks.push(tokio::spawn(end));
-        if let Broker::External(external) = &broker
-            && config.masters_state == SavedState::Existing
-        {
-            tasks.spawn_until_stopped(register_inherited_masters(
-                external.clone(),
-                context.requests.clone(),
-            ));
-        }
         let (node, node_calls, cluster) =
             (place.node, Some(node_calls), Cluster::MultiNode(several));
         Ok(Self { node, broker, broker_events, inbound, node_calls, cluster })
@@ -303,20 +294,6 @@ async fn serve(
         let _ = stopped.wait_for(|stop| *stop).await;
     };
     Peers::serve(listener, me, secret, answer, shutdown).await;
-}
-
-/// Continues to monitor the masters that the original redis-failover stored under the same path.
-async fn register_inherited_masters(broker: ExternalBroker, requests: Requests) {
-    let masters = broker.inherited().await;
-    if masters.is_empty() {
-        return;
-    }
-    tracing::info!("{} masters from an earlier run are still monitored", masters.len());
-    let spec = |master| GroupSpec { name: None, master, replicas: Vec::new() };
-    let request = Request::Add(masters.into_iter().map(spec).collect());
-    if let Err(why) = ask_until_answered(&requests, &request).await {
-        tracing::error!("the masters from an earlier run were refused: {why}");
-    }
 }
 
 async fn answer_node_call(listener: &NodeListener, body: &[u8]) -> Vec<u8> {

@@ -12,7 +12,9 @@ use tokio::sync::{broadcast, oneshot, watch};
 use crate::auth::{self, Access};
 use crate::clock::Clock;
 use crate::config::{BrokerKind, Config, ConfigError};
-use crate::configured::{logins, policies, register, registration_request, watch_names};
+use crate::configured::{
+    logins, policies, register, registration_request, watch_names, with_inherited,
+};
 use crate::doctor::{Examiner, Rounds};
 use crate::driver::{Driver, FIRST_REQUEST};
 use crate::events::Events;
@@ -243,14 +245,12 @@ impl Builder {
         let rules = (Arc::new(ArcSwap::from_pointee(policies.clone())), logins.clone());
         let doctor = Examiner::new(clock, resolver.clone(), logins.clone(), Arc::clone(&rules.0));
         let mut first = broker.first_events();
-        match wanted {
-            None => {}
+        if first.is_empty() {
             // A leader must be elected before groups can be registered.
-            Some(wanted) if first.is_empty() => {
-                let registered = register(requests.clone(), wanted, Arc::clone(&published));
-                tasks.spawn_until_stopped(registered);
-            }
-            Some(wanted) => first.push(Event::Request { id: FIRST_REQUEST, request: wanted }),
+            let wanted = with_inherited(wanted, config.masters_state, broker.clone());
+            tasks.spawn_until_stopped(register(requests.clone(), wanted, Arc::clone(&published)));
+        } else {
+            first.extend(wanted.map(|request| Event::Request { id: FIRST_REQUEST, request }));
         }
         let journal = Journal::from_config(&config.journal).map_err(StartError::Store)?;
         let around = ProbeContext {

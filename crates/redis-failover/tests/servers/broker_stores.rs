@@ -147,6 +147,31 @@ fn a_node_whose_entry_is_gone_registers_again() {
     }
 }
 
+/// Otherwise no node leads until the old sessions expire, or one that was lost together with a server of ZooKeeper comes first.
+#[test]
+fn a_leader_keeps_its_place_through_long_outages_of_zookeeper() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let mut store = Store::start(Agree::Zk, 1);
+    let mut cluster = Cluster::plan_through(&store, 1).set("-zk_session_timeout_ms=5000");
+    cluster.start_all();
+    let path = format!("{}/candidates", cluster.setting("-zk_path").expect("it was set"));
+    let candidates = |store: &Store| {
+        cluster.leader_of_all();
+        Zk::connect(&store.addrs(), None).children(&path)
+    };
+    let first = candidates(&store);
+    for _ in 0..3 {
+        let ends = || cluster.log(0).matches("has no session").count();
+        let before = ends();
+        store.kill9(0);
+        wait_until("the client gives up", PATIENCE, || (ends() > before).then_some(()));
+        store.restart(0);
+        assert_eq!(candidates(&store), first);
+    }
+}
+
 #[test]
 fn a_node_whose_entry_in_etcd_is_gone_registers_again() {
     if !Agree::Etcd.is_there() {
@@ -209,6 +234,28 @@ fn zookeeper_keeps_the_original_programs_layout_and_its_masters_are_imported() {
 
 /// With a login, all clients can read, but only clients with the login can write. Only the nodes
 /// can read their shared secret.
+#[test]
+fn a_master_that_is_both_imported_and_configured_is_one_group_with_its_name() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let groups = [1, 0].map(|replicas| Group::start(ServerKind::Redis, replicas));
+    let [named, other] = groups.each_ref().map(|group| group.master.addr());
+    let dir = common::temporary_dir();
+    let path = dir.path().join("failover.toml");
+    std::fs::write(&path, format!("[[group]]\nname = 'g'\nmaster = '{named}'\n"))
+        .expect("the directory is ours");
+    let mut cluster = Cluster::plan_by(Agree::Zk, 3).set(&format!("-config={}", path.display()));
+    let base = cluster.setting("-zk_path").expect("it was set").to_owned();
+    let zk = Zk::connect(&Store::shared(Agree::Zk).addrs(), None);
+    zk.create(&format!("{base}/masters"), &json!([named, other]).to_string());
+    cluster.start_all();
+    cluster.wait_until_guarded("g", &groups[0].addrs());
+    let mut stored = zk.children(&format!("{base}/groups"));
+    stored.sort();
+    assert_eq!(stored, [other, "g".to_owned()]);
+}
+
 #[test]
 fn zookeeper_allows_changes_only_with_the_login() {
     if !Agree::Zk.is_there() {

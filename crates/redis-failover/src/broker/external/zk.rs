@@ -6,6 +6,7 @@
 //! connected to.
 
 mod relay;
+mod resume;
 mod watch;
 
 use std::sync::Mutex;
@@ -18,6 +19,7 @@ use zookeeper_client::{
 };
 
 use self::relay::TlsRelay;
+pub(super) use self::resume::LastSession;
 pub(super) use self::watch::ZkWatch;
 use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Candidacy, Expect, NotWritten, Op};
@@ -42,6 +44,8 @@ pub(super) struct ZkSession {
     timeout: Duration,
     /// The nodes that end with the session.
     own: Mutex<Vec<String>>,
+    candidacy: Mutex<Option<Candidacy>>,
+    last_session: LastSession,
     /// The relay for its encrypted connections.
     _relay: Option<TlsRelay>,
 }
@@ -61,20 +65,22 @@ impl ZkSession {
         }
         let servers = place.servers.join(",");
         let no_session = |error| format!("ZooKeeper at {servers} did not open a session: {error}");
-        let (client, relay) = match &place.tls {
+        let last_session = place.last_session.clone();
+        let ((client, candidacy), relay) = match &place.tls {
             None => {
                 let usable = place.servers.iter().map(|server| place.names.usable(server));
                 let usable = join_all(usable).await.concat().join(",");
-                (connector.connect(&usable).await.map_err(no_session)?, None)
+                (last_session.connect(connector, &usable).await.map_err(no_session)?, None)
             }
             Some(tls) => {
                 let relay = TlsRelay::open(&place.servers, &place.names, tls).await?;
                 // A certificate that was refused will be refused again. Further attempts would only hide the
                 // reason.
-                let connected = connector.with_fail_eagerly().connect(relay.addrs()).await;
-                let client = connected
+                let connected =
+                    last_session.connect(connector.with_fail_eagerly(), relay.addrs()).await;
+                let connected = connected
                     .map_err(|error| relay.problem().unwrap_or_else(|| no_session(error)))?;
-                (client, Some(relay))
+                (connected, Some(relay))
             }
         };
         let session = Self {
@@ -84,6 +90,8 @@ impl ZkSession {
             acls,
             has_login: place.login.is_some(),
             own: Mutex::default(),
+            candidacy: Mutex::new(candidacy),
+            last_session,
             _relay: relay,
         };
         let watch = ZkWatch::new(client, place.base.clone());
@@ -95,6 +103,18 @@ impl ZkSession {
         self.warn_if_open().await;
         let node = to_json(&NodeInfo::of(who));
         self.register_node(&layout::node(&who.node), &node).await?;
+        // If the candidate was deleted meanwhile, the node notices that when it has read all values.
+        let resumed = lock(&self.candidacy).clone();
+        let candidacy = match resumed {
+            Some(candidacy) => candidacy,
+            None => self.create_candidate(who).await?,
+        };
+        self.own().push(candidacy.path.clone());
+        *lock(&self.candidacy) = Some(candidacy.clone());
+        Ok(candidacy)
+    }
+
+    async fn create_candidate(&self, who: &OwnNode) -> Result<Candidacy, String> {
         let info = CandidateInfo {
             addr: who.public_addr(),
             desc: DESC.to_owned(),
@@ -107,9 +127,7 @@ impl ZkSession {
             self.client.create(&self.full_path(LOCK), &to_json(&info), &options).await.map_err(
                 |error| self.error_message("did not register this node as a candidate", &error),
             )?;
-        let path = format!("{LOCK}{sequence}");
-        self.own().push(path.clone());
-        Ok(Candidacy { path, created: number(stat.czxid) })
+        Ok(Candidacy { path: format!("{LOCK}{sequence}"), created: number(stat.czxid) })
     }
 
     /// Creates the nodes that must exist before any write.
@@ -274,6 +292,9 @@ impl ZkSession {
         let own: Vec<String> = self.own().drain(..).rev().collect();
         for path in own {
             if self.delete_if_own(&self.full_path(&path)).await == Err(Error::SessionExpired) {
+                if let Some(candidacy) = lock(&self.candidacy).take() {
+                    self.last_session.keep(&self.client, candidacy);
+                }
                 return;
             }
         }

@@ -24,6 +24,8 @@ pub(crate) struct ZkPlace {
     pub(crate) login: Option<(String, SecretString)>,
     /// Outlives the sessions, so that a new one can use the addresses that were found before.
     pub(crate) names: LastAnswers,
+    #[cfg(not(redis_failover_no_zookeeper))]
+    pub(super) last_session: super::zk::LastSession,
 }
 
 impl ZkPlace {
@@ -36,6 +38,8 @@ impl ZkPlace {
             session_timeout: config.session_timeout,
             login: config.user.clone().zip(config.password.clone()),
             names: LastAnswers::default(),
+            #[cfg(not(redis_failover_no_zookeeper))]
+            last_session: super::zk::LastSession::default(),
         })
     }
 }

@@ -131,7 +131,9 @@ impl TreeReader {
         // Everything that happened before this is included in the values that are read after it.
         let marker = self.get(layout::MARKER).await?;
         self.index = marker.as_ref().map_or(0, |item| item.changed);
-        let mut paths = vec![layout::MASTERS.to_owned(), layout::SECRET.to_owned()];
+        // Masters without groups would be taken for those of the original, so they must not be newer than the list of groups.
+        let mut updates = self.read([layout::MASTERS.to_owned()]).await?;
+        let mut paths = vec![layout::SECRET.to_owned()];
         for dir in [layout::MEMBERS, layout::NODES, layout::CANDIDATES] {
             paths.extend(self.children(dir).await?);
         }
@@ -146,7 +148,7 @@ impl TreeReader {
         for history in histories {
             paths.extend(history?);
         }
-        let updates = self.read(paths).await?;
+        updates.extend(self.read(paths).await?);
         let mut items: Vec<(String, Item)> =
             updates.into_iter().filter_map(|(path, item)| Some((path, item?))).collect();
         if let Some(item) = marker {
@@ -335,6 +337,36 @@ mod tests {
                 }
             };
             assert!(tokio::time::timeout(PATIENCE, reported).await.is_ok(), "round {round}");
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_first_masters_are_never_read_without_their_groups() {
+        if !Agree::Zk.is_there() {
+            return;
+        }
+        let store = Store::start(Agree::Zk, 1);
+        let client = Client::connect(&store.addrs()).await.expect("it answers");
+        let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+        // The requests of one client are answered in order, so each round writes at another step of the reading.
+        for steps in 0..12 {
+            let base = Store::new_place();
+            client.mkdir(&format!("{base}/groups"), &options).await.expect("it is writable");
+            let write = async {
+                for _ in 0..steps {
+                    client.check_stat(&base).await.expect("it answers");
+                }
+                let mut writer = client.new_multi_writer();
+                for path in [layout::MASTERS, "groups/g"] {
+                    writer.add_create(&format!("{base}/{path}"), b"", &options).expect("a path");
+                }
+                writer.commit().await.expect("it is writable");
+            };
+            let mut reader = TreeReader::new(client.clone(), base.clone());
+            let (news, ()) = tokio::join!(biased; reader.load(), write);
+            let Ok(StoreNews::AllValues { items, .. }) = news else { panic!("{news:?}") };
+            let has = |wanted| items.iter().any(|(path, _)| path == wanted);
+            assert!(has("groups/g") || !has(layout::MASTERS), "after {steps} steps");
         }
     }
 }
