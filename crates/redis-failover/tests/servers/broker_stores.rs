@@ -347,6 +347,32 @@ fn a_login_that_protects_nothing_and_a_replaced_secret_are_reported() {
 /// If the first listed server hangs, the node uses another one, even when it is starting its
 /// session.
 #[test]
+fn a_decision_does_not_wait_for_an_etcd_server_that_the_node_has_left() {
+    if !Agree::Etcd.is_there() {
+        return;
+    }
+    let wires = [(); 2].map(|()| Wire::to(&Store::shared(Agree::Etcd).addrs()));
+    let addrs = wires.each_ref().map(Wire::addr).join(",");
+    let mut cluster = Cluster::plan(1).through(Agree::Etcd, &addrs).set("-etcd_lease_ttl_ms=4000");
+    cluster.start_all();
+    let mut given_up = 0;
+    for round in 0..4 {
+        let (wire, node) = (&wires[round % 2], cluster.node(cluster.leader_of_all()));
+        let server = Server::start(ServerKind::Redis, &common::Options::new());
+        let register = || node.post(&format!("/master?masters={}", server.addr()), "");
+        wire.cut();
+        given_up += usize::from(register().body.contains("has stopped answering"));
+        wait_until("the other server stores it", PATIENCE, || {
+            (register().status == 200).then_some(())
+        });
+        cluster.wait_until_guarded(&server.addr(), &[server.addr()]);
+        wire.mend();
+    }
+    // In some rounds the node uses the other server already, or another write comes first.
+    assert!(given_up > 0);
+}
+
+#[test]
 fn a_node_begins_while_the_first_etcd_server_hangs() {
     if !Agree::Etcd.is_there() {
         return;

@@ -34,6 +34,10 @@ use crate::watched_files::FileFault;
 const DRIFT_DIVISOR: u32 = 8;
 /// Time that each server has to answer before the next one is asked as well, when a session begins.
 const HEAD_START: Duration = Duration::from_millis(300);
+/// Time that a write has in any case. It may be on its way to another server itself.
+const WRITE_PATIENCE: Duration = Duration::from_secs(1);
+/// How often a watch or a slow write checks whether its server still answers other requests.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Candidates have the names of etcd's own election, so that its tools show them.
 const ELECTION: &str = "leader/";
 const CANDIDATES: &str = "candidates/";
@@ -326,7 +330,11 @@ impl EtcdSession {
             }
         }
         let body = json!({ "compare": compare, "success": success, "failure": failure });
-        let written = self.http.call::<Transaction>("/v3/kv/txn", &body).await;
+        let written = tokio::select! {
+            biased;
+            written = self.http.call::<Transaction>("/v3/kv/txn", &body) => written,
+            error = self.server_left(self.http.current()) => Err(error),
+        };
         let written = written.map_err(|failed| match failed {
             RequestError::NotSent(why) => NotWritten::Refused(why),
             RequestError::Unknown(why) => NotWritten::Unknown(why),
@@ -341,6 +349,15 @@ impl EtcdSession {
             fence.is_some_and(|fence| created == Some(fence.created))
         });
         Err(if fence.is_some() && !leads { NotWritten::Fenced } else { NotWritten::Conflict })
+    }
+
+    /// Waits until other requests have given up a server. All decisions wait behind a write that still hopes for its answer.
+    async fn server_left(&self, server: usize) -> RequestError {
+        sleep(WRITE_PATIENCE).await;
+        while self.http.current() == server {
+            sleep(CHECK_INTERVAL).await;
+        }
+        RequestError::Unknown("a server of etcd has stopped answering".to_owned())
     }
 
     /// etcd checks space and permissions for both branches of a transaction, also for the one that it does not take.

@@ -13,7 +13,7 @@ use super::super::feed::StoreFeed;
 use super::super::store::{StoreNews, Update};
 use super::http::{EtcdClient, RequestError};
 use super::refusal::{EtcdRefusal, Remedy};
-use super::{KeyValue, Keys, Range, decode, encode};
+use super::{CHECK_INTERVAL, KeyValue, Keys, Range, decode, encode};
 
 /// Maximum length of a message in bytes. etcd sends missed changes in a few long ones.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -22,8 +22,6 @@ const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// After this number of refusals in a row, everything is read again.
 const REFUSED_MAX: u32 = 5;
-/// How often the watch checks whether its server still answers other requests.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The source of news.
 #[derive(Debug)]
