@@ -680,6 +680,17 @@ fn a_chained_replica_is_found() {
 }
 
 #[test]
+fn a_new_server_that_follows_a_replica_is_reported() {
+    let group = Group::start_with(ServerKind::Redis, 1, &saved());
+    let (daemon, middle) = (guard(&group, &[]), &group.replicas[0]);
+    let new = Server::start(ServerKind::Redis, &saved());
+    new.replica_of(middle);
+    let found =
+        wait_for_finding(&daemon, &group.master.addr(), "chained_replica", Some(&middle.addr()));
+    assert_has(&found, "message", &["not monitored"]);
+}
+
+#[test]
 fn a_mix_of_redis_and_valkey_is_reported_as_versions_apart() {
     if ServerKind::all().len() < 2 {
         return;

@@ -160,3 +160,25 @@ pub(super) fn chained(case: &Case<'_>) -> Vec<Finding> {
         ))
     })
 }
+
+/// Reports servers that follow a replica and were never found, because only the master's list is read. That may be intended.
+pub(super) fn unmonitored(case: &Case<'_>) -> Vec<Finding> {
+    let master = &case.group.master;
+    let of_master = case.answered().find(|(addr, _)| case.is_master(addr));
+    let direct = of_master.and_then(|(_, answers)| answers.info_number("connected_slaves"));
+    let Some(direct) = direct else { return Vec::new() };
+    // Instances that the master does not count may be the ones that a replica counts.
+    let elsewhere = (case.replicas().count() as u64).saturating_sub(direct);
+    case.each(|addr, answers| {
+        if case.is_master(addr) || !answers.is_replica() || answers.info_number("connected_slaves")? <= elsewhere {
+            return None;
+        }
+        Some(Finding::new(
+            FindingSeverity::Info,
+            Code::ChainedReplica,
+            Some(addr),
+            format!("a server that is not monitored follows the replica {addr}, so it cannot take over from {master}"),
+            format!("if it should, find it with {}, and make it follow {master}", cli(addr, "INFO replication")),
+        ))
+    })
+}
