@@ -108,10 +108,10 @@ impl Owners {
         entry: &'a GroupEntry,
     ) -> impl Iterator<Item = &'a GroupName> {
         // This is asked after every event, and hardly any address is disputed.
-        let disputed = self.addrs.others.keys();
-        disputed
-            .filter(|addr| entry.instance_of(addr) == Some(&entry.master))
-            .flat_map(|addr| self.addrs.rivals(addr))
+        let master = (!self.addrs.others.is_empty()).then_some(&entry.master);
+        let known = master.and_then(|master| entry.instances.get(master));
+        let aliases = known.into_iter().flat_map(|known| &known.aliases);
+        aliases.chain(master).flat_map(|addr| self.addrs.rivals(addr))
     }
 
     /// The groups whose masters had this history, when there are several.

@@ -6,6 +6,7 @@ use super::{Fleet, Purpose};
 use crate::addr::Addr;
 use crate::event::Probed;
 use crate::node::GroupName;
+use crate::record::Status;
 use crate::time::Time;
 
 impl Fleet {
@@ -45,7 +46,7 @@ impl Fleet {
     }
 
     /// A server that is registered under two addresses at once creates two groups, and both would fail it over. The group
-    /// that has had no changes yet is removed, unless it was given a name.
+    /// that has had no changes yet is removed, unless it was given a name or a pause.
     pub(super) fn check_twin(&mut self, name: &GroupName) {
         let Some(group) = self.group(name) else { return };
         let twin = group
@@ -58,7 +59,8 @@ impl Fleet {
             Some((is_named, entry.epoch, entry.instances.len(), Reverse(name.clone())))
         };
         let (stays, goes) = if worth(&twin) > worth(name) { (&twin, name) } else { (name, &twin) };
-        if worth(goes).is_some_and(|(is_named, epoch, ..)| !is_named && epoch == 0) {
+        let is_active = self.record.entry(goes).is_some_and(|entry| entry.status == Status::Active);
+        if is_active && worth(goes).is_some_and(|(is_named, epoch, ..)| !is_named && epoch == 0) {
             self.remove_for(goes, stays);
         }
     }

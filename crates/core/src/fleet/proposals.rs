@@ -32,6 +32,7 @@ pub(super) struct Proposals {
 /// A proposal that registers groups. The broker only detects two changes of the same group, not two groups with the same server.
 #[derive(Debug)]
 pub(super) struct PendingRegistration {
+    token: Token,
     claim: Claim,
     waiting: Vec<(RequestId, Request)>,
 }
@@ -77,16 +78,23 @@ impl Proposals {
             && let Some(claim) = Claim::of(request)
         {
             self.registrations
-                .insert(self.last_id, PendingRegistration { claim, waiting: Vec::new() });
+                .insert(self.last_id, PendingRegistration { token, claim, waiting: Vec::new() });
         }
         self.pending.insert(self.last_id, purpose);
         Action::Propose { id: ProposalId::Fleet(self.last_id), token, changes }
     }
 
-    /// The registration whose outcome must be known before this request is handled.
-    pub(super) fn obstacle_to(&mut self, request: &Request) -> Option<&mut PendingRegistration> {
+    /// The registration whose outcome must be known before this request is handled. Those of earlier terms can no longer be
+    /// committed.
+    pub(super) fn obstacle_to(
+        &mut self,
+        token: Token,
+        request: &Request,
+    ) -> Option<&mut PendingRegistration> {
         let claim = Claim::of(request)?;
-        self.registrations.values_mut().rfind(|pending| pending.claim.overlaps(&claim))
+        self.registrations
+            .values_mut()
+            .rfind(|pending| pending.token == token && pending.claim.overlaps(&claim))
     }
 
     /// Takes a proposal whose outcome has arrived, and the requests that have waited for it.

@@ -26,7 +26,7 @@ impl Fleet {
             self.answer(id, Answer::Refused { code: RefusalCode::NoLeader, message });
             return;
         };
-        if let Some(earlier) = self.proposals.obstacle_to(&request) {
+        if let Some(earlier) = self.proposals.obstacle_to(token, &request) {
             if !earlier.enqueue(id, request) {
                 let message =
                     "too many registrations are waiting; nothing was done, try again".to_owned();

@@ -1,6 +1,7 @@
 //! Registrations that arrive while earlier changes are not committed yet.
 
 use failover_core::event::RefusalCode;
+use failover_core::record::Status;
 
 use super::desk::*;
 
@@ -92,12 +93,16 @@ fn a_registration_is_refused_if_the_one_before_may_still_be_committed() {
 }
 
 #[test]
-fn of_two_recorded_groups_with_one_master_the_named_one_stays() {
+fn of_two_recorded_groups_with_one_master_the_named_one_stays_unless_that_would_end_a_pause() {
     let mut desk = slow_broker();
-    for name in ["127.0.0.1:1", "g"] {
-        let entry = GroupEntry { confirmed: true, ..GroupEntry::new(addr(1)) };
+    let paused = Status::Paused { reason: None, until: None, at: desk.now, others_act: false };
+    for (name, status) in [("127.0.0.1:1", paused), ("g", Status::Active)] {
+        let entry = GroupEntry { confirmed: true, status, ..GroupEntry::new(addr(1)) };
         desk.commit(&GroupName::new(name).expect("a name"), entry);
     }
+    desk.settle();
+    assert_eq!(desk.groups().len(), 2);
+    desk.send(Request::ResumeAll);
     desk.settle();
     assert!(desk.is_one_healthy_group() && desk.groups()[0].0 == "g", "{:?}", desk.groups());
 }

@@ -17,7 +17,7 @@ use super::{OwnNode, StorePlace};
 #[derive(Debug)]
 pub(super) enum StoreSession {
     #[cfg(not(redis_failover_no_zookeeper))]
-    Zk(ZkSession),
+    Zk(Box<ZkSession>),
     Etcd(EtcdSession),
 }
 
@@ -39,7 +39,7 @@ impl StoreSession {
             #[cfg(not(redis_failover_no_zookeeper))]
             StorePlace::Zk(place) => {
                 let (session, watch) = ZkSession::open(place).await?;
-                Ok((Self::Zk(session), StoreWatch::Zk(watch)))
+                Ok((Self::Zk(Box::new(session)), StoreWatch::Zk(watch)))
             }
             #[cfg(redis_failover_no_zookeeper)]
             StorePlace::Zk(_) => Err("this build has no client for ZooKeeper".to_owned()),

@@ -4,8 +4,9 @@
 //! leader. With a new session, this node would wait behind its own old candidate, and behind those of dead nodes.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use zookeeper_client::{Client, Connector, Error, SessionInfo};
 
 use crate::broker::external::store::Candidacy;
