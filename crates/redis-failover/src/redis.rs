@@ -23,6 +23,7 @@ mod interview;
 mod key_count;
 mod login;
 mod mark;
+mod mark_state;
 mod name_check;
 mod order;
 mod probe;

@@ -18,7 +18,7 @@ use super::flavor::{CommandSet, ErrorKind, MIN_REPLICAS_NAMES, ServerError, min_
 use super::info::{self, FenceStatus, Replication, ServerInfo};
 use super::key_count::KeyCount;
 use super::login::Login;
-use super::mark::MarkState;
+use super::mark_state::MarkState;
 use super::resp::{Decoder, Frame, ReplyLimits, encode_command};
 use super::unannounced::Announcement;
 

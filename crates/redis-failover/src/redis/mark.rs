@@ -7,54 +7,20 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::event::Probed;
 use failover_core::time::Time;
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::sync::oneshot;
 
 use super::connection::ServerConnection;
 use super::dialogue::Broken;
-use super::info;
+use super::mark_state::MarkState;
 use super::resp::Frame;
 
 /// How long the mark may take. LedisDB runs one script at a time, and that of a client may never end.
 pub(super) const MARK_TIMEOUT: Duration = Duration::from_millis(400);
-
-/// What one connection knows of the mark of its process.
-#[derive(Debug)]
-pub(super) enum MarkState {
-    /// It was not asked for, or the server refuses scripts.
-    Missing,
-    /// Another connection has asked, and waits for the script of a client.
-    Awaited(oneshot::Receiver<Frame>),
-    Known(Arc<str>),
-}
-
-impl MarkState {
-    fn of(reply: &Frame) -> Self {
-        let text = reply.text().and_then(|text| str::from_utf8(text).ok());
-        text.and_then(info::word).map_or(Self::Missing, |text| Self::Known(text.into()))
-    }
-
-    /// The mark, if it has arrived.
-    pub(super) fn get(&mut self) -> Option<&Arc<str>> {
-        if let Self::Awaited(reply) = self {
-            match reply.try_recv() {
-                Ok(reply) => *self = Self::of(&reply),
-                Err(TryRecvError::Closed) => *self = Self::Missing,
-                Err(TryRecvError::Empty) => {}
-            }
-        }
-        if let Self::Known(mark) = self { Some(mark) } else { None }
-    }
-
-    pub(super) fn is_awaited(&self) -> bool {
-        matches!(self, Self::Awaited(_))
-    }
-}
 
 /// The mark that a blocked connection waits for, until the next connection is open.
 pub(super) struct LateMark {

@@ -73,7 +73,7 @@ impl LendingLoop {
             addr,
             clock,
             seq: 0,
-            command_timeout: PATIENCE,
+            command_timeout: Duration::from_secs(10),
         }
     }
 
