@@ -82,7 +82,7 @@ pub(super) async fn run_command(
         );
     }
     if let Command::Follow { keep: Keep::Nothing, .. } = command
-        && connection.dialogue.mark.is_awaited()
+        && connection.dialogue.mark.is_blocked()
     {
         return CommandResult::Refused(
             "a script blocks it, so it cannot be told from the master, and its data were not replaced; restart it if the \

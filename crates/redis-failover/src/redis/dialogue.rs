@@ -36,7 +36,7 @@ const EXPECTED_MAX: usize = 64;
 /// Why a connection can no longer be used.
 #[derive(Debug)]
 pub(super) enum Broken {
-    /// The server or the network has closed it.
+    /// The server or the network has closed it, or the one that waited for its mark.
     Ended,
     /// The data do not follow the protocol.
     Garbage(String),
@@ -344,6 +344,7 @@ impl Dialogue {
                 Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::Name => Ok(ReplyMeaning::Partial),
+            ExpectedReply::Server if matches!(self.mark, MarkState::Lost) => Err(Broken::Ended),
             ExpectedReply::Server => {
                 if let Some(text) = frame.text() {
                     self.note_server(text)?;

@@ -71,7 +71,7 @@ impl ServerConnection {
                 "{addr} did not run the script that identifies it; make sure that no other address of its group leads to it, \
                  or it could be told to copy itself"
             ),
-            MarkState::Awaited(_) => tracing::warn!(
+            MarkState::Awaited(_) | MarkState::Lost => tracing::warn!(
                 "{addr} did not run the script that identifies it, because another one blocks it; it gets no full copy until \
                  that ends or the server restarts"
             ),

@@ -13,6 +13,8 @@ pub(super) enum MarkState {
     Missing,
     /// Another connection has asked, and waits for the script of a client.
     Awaited(oneshot::Receiver<Frame>),
+    /// That connection has ended. Only a new one can ask again without blocking the probes.
+    Lost,
     Known(Arc<str>),
 }
 
@@ -27,14 +29,15 @@ impl MarkState {
         if let Self::Awaited(reply) = self {
             match reply.try_recv() {
                 Ok(reply) => *self = Self::of(&reply),
-                Err(TryRecvError::Closed) => *self = Self::Missing,
+                Err(TryRecvError::Closed) => *self = Self::Lost,
                 Err(TryRecvError::Empty) => {}
             }
         }
         if let Self::Known(mark) = self { Some(mark) } else { None }
     }
 
-    pub(super) fn is_awaited(&self) -> bool {
-        matches!(self, Self::Awaited(_))
+    /// Whether the script of a client has kept the mark from arriving.
+    pub(super) fn is_blocked(&self) -> bool {
+        matches!(self, Self::Awaited(_) | Self::Lost)
     }
 }

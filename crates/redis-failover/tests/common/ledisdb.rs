@@ -1,7 +1,8 @@
-//! Counts the full copies of LedisDB servers, and stops one half-way.
+//! Counts the full copies of LedisDB servers, stops one half-way, and blocks their scripts.
 
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::net::TcpStream;
 use std::path::PathBuf;
 
 use rustix::fs::{CWD, Mode, mkfifoat};
@@ -67,4 +68,13 @@ impl CopyLoading {
     pub fn finish(mut self) {
         self.pipe.write_all(&self.data).expect("the slave reads it");
     }
+}
+
+/// Starts a script that blocks all others until the key `end` is set.
+pub fn block_scripts(server: &Server) {
+    let script = "print('it has begun') repeat os.execute('sleep 0.05') until ledis.call('EXISTS', 'end') == 1";
+    let mut client = TcpStream::connect(server.addr()).expect("it listens");
+    write!(client, "*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len())
+        .expect("it reads");
+    wait_until("the script runs", PATIENCE, || server.log().contains("it has begun").then_some(()));
 }

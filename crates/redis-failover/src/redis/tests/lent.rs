@@ -61,9 +61,12 @@ impl ProbeContext {
 
 impl LendingLoop {
     pub(super) fn of(server: &Server) -> Self {
+        Self::at(server.addr().parse().expect("an address"))
+    }
+
+    pub(super) fn at(addr: Addr) -> Self {
         let (context, lanes) = ProbeContext::of_single_node();
         let clock = context.clock;
-        let addr: Addr = server.addr().parse().expect("an address");
         Self {
             instances: Instances::new(context, Logins::default())
                 .expect("there are enough descriptors"),

@@ -1,11 +1,9 @@
 //! The limits of LedisDB, and how they are reported.
 
-use std::io::Write as _;
-use std::net::TcpStream;
-
 use serde_json::Value;
 
 use crate::common::daemon::instance;
+use crate::common::ledisdb::block_scripts;
 use crate::common::scenario::{
     elect_among_all, guard, guard_by_file, guard_by_file_with, play, wait_for_diagnosis,
     wait_for_entry, wait_for_failover, wait_until_guarded,
@@ -169,14 +167,7 @@ fn history_and_status_show_the_loss_of_a_second_master_in_log_entries() {
 fn a_replica_that_runs_an_endless_script_is_monitored_without_a_mark() {
     let mut group = Group::start(KIND, 1);
     let (name, replica) = (group.master.addr(), group.replicas[0].addr());
-    // It waits without using a processor.
-    let script = "print('it has begun') channel.make():receive()";
-    let mut client = TcpStream::connect(&replica).expect("it listens");
-    write!(client, "*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len())
-        .expect("it reads");
-    wait_until("the script runs", PATIENCE, || {
-        group.replicas[0].log().contains("it has begun").then_some(())
-    });
+    block_scripts(&group.replicas[0]);
 
     let daemon = guard(&group, &[]);
     let warning = format!("{replica} did not run the script");
