@@ -25,7 +25,7 @@ use crate::view::GroupView;
 
 mod commits;
 mod hooks;
-mod merge;
+mod overlaps;
 mod proposals;
 mod registration;
 mod requests;
@@ -154,8 +154,12 @@ impl Fleet {
         self.expect_leader(now);
         match event {
             Event::Probed { addr, seq, outcome } => {
-                self.socket_seen(&addr, &outcome);
-                self.with_owner(now, &addr, |group, ctx| group.probed(ctx, &addr, seq, outcome));
+                if let Some(name) = self.owners.of(&addr).cloned() {
+                    self.merge_by_answer(&name, &addr, &outcome);
+                    self.with_group(now, &name, |group, ctx| {
+                        group.probed(ctx, &addr, seq, outcome)
+                    });
+                }
             }
             Event::Accepted { addr } => {
                 self.with_owner(now, &addr, |group, ctx| group.accepted(ctx, &addr));
@@ -339,19 +343,16 @@ impl Fleet {
         actions.extend(group.take_actions());
         if group.take_changed() {
             self.changed.insert(name.clone());
+            let process = group.claimed_process(&ctx).cloned();
+            slot.claim(name, process, &mut self.owners);
         }
         slot.recount(now, &mut self.crowd);
         slot.rearm(now, name, timers);
-        let group = &slot.group;
-        let is_confirmed = group.entry().confirmed;
-        let has_twin = group.possible_twins(owners).next().is_some();
-        if starts.is_starting(name) && group.is_known() {
+        if starts.is_starting(name) && slot.group.is_known() {
             starts.release(name);
         }
-        if !is_confirmed {
-            self.check_merge(name);
-        } else if has_twin {
-            self.check_twin(name);
+        if slot.group.may_overlap(&self.owners) {
+            self.settle_overlaps(now, name);
         }
     }
 
@@ -400,7 +401,7 @@ impl Fleet {
             self.drop_group(&name);
         }
         self.record = record;
-        self.owners = Owners::of_record(&self.record);
+        self.owners.restore(&self.record);
         let names: Vec<GroupName> = self.record.entries().map(|(name, _)| name.clone()).collect();
         for name in names {
             self.changed.insert(name.clone());
@@ -441,7 +442,8 @@ impl Fleet {
         self.changed.insert(name.clone());
         self.proposals.end_merge(name);
         self.starts.release(name);
-        let Some(slot) = self.groups.remove(name) else { return false };
+        let Some(mut slot) = self.groups.remove(name) else { return false };
+        slot.claim(name, None, &mut self.owners);
         let mut group = slot.remove(self.awake, name, &mut self.crowd, &mut self.timers);
         group.request_removed();
         self.actions.extend(group.take_actions());

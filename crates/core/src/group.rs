@@ -53,6 +53,7 @@ mod commits;
 mod giving_way;
 mod hooks;
 mod lead;
+mod overlaps;
 mod probing;
 mod requests;
 mod voting;

@@ -45,6 +45,7 @@ mod isolation;
 pub(crate) mod lineage;
 mod links;
 mod names;
+mod other_groups;
 mod restart;
 mod rules;
 mod strangers;
@@ -124,7 +125,7 @@ impl Knowledge {
         if !self.manners().finds_common {
             self.watches.note_standstills(&self.record.master);
         }
-        self.members.update(&self.record, &self.watches, self.reign.since());
+        self.members.update(&self.record, &self.watches, ctx.owners, self.reign.since());
         for (addr, id) in self.see(ctx).copies_of_strangers() {
             self.members.note_stranger_history(&addr, id);
         }
@@ -365,7 +366,7 @@ impl See<'_> {
 
     /// See [`identity::follows_recorded`].
     pub(crate) fn follows_recorded(&self, addr: &Addr, facts: &Facts) -> bool {
-        identity::follows_recorded(&self.record, &self.watches, addr, facts)
+        identity::follows_recorded(&self.record, &self.watches, self.ctx.owners, addr, facts)
     }
 
     /// See [`Facts::needs_full_copy`]; by the last readings of an instance and of the recorded master.
@@ -379,10 +380,5 @@ impl See<'_> {
         facts.link_up()
             && facts.replication_id.is_some()
             && facts.replication_id.as_ref() == self.record.lineage.first()
-    }
-
-    /// Whether an address belongs to another group.
-    pub(crate) fn is_foreign(&self, addr: &Addr) -> bool {
-        self.ctx.owners.of(addr).is_some_and(|owner| *owner != self.name)
     }
 }

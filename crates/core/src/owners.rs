@@ -1,6 +1,7 @@
-//! Which group an address or a history of writes belongs to.
+//! Which group an address, a history of writes or a master's process belongs to.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::addr::Addr;
 use crate::instance::ReplicationId;
@@ -12,6 +13,8 @@ use crate::record::{GroupEntry, Record};
 pub struct Owners {
     addrs: Claims<Addr>,
     histories: Claims<ReplicationId>,
+    /// By run id or mark. The record has neither marks nor the process of a new group, so these are what this node has read.
+    masters: Claims<Arc<str>>,
 }
 
 /// Each key has one owner. In the rare case that several groups claim a key, the first by name owns it, so that all nodes
@@ -67,13 +70,27 @@ impl<K: Ord + Clone> Claims<K> {
 }
 
 impl Owners {
-    /// Builds the index from a whole record.
-    pub(crate) fn of_record(record: &Record) -> Self {
-        let mut owners = Self::default();
+    /// Takes the addresses and histories of a whole record, in place of the present ones.
+    pub(crate) fn restore(&mut self, record: &Record) {
+        (self.addrs, self.histories) = Default::default();
         for (name, entry) in record.entries() {
-            owners.note(name, None, Some(entry));
+            self.note(name, None, Some(entry));
         }
-        owners
+    }
+
+    /// One group's master is another process.
+    pub(crate) fn note_master(
+        &mut self,
+        name: &GroupName,
+        before: Option<&Arc<str>>,
+        after: Option<&Arc<str>>,
+    ) {
+        if let Some(process) = before {
+            self.masters.give_up(process, name);
+        }
+        if let Some(process) = after {
+            self.masters.claim(process, name);
+        }
     }
 
     /// One group's entry changed.
@@ -114,9 +131,17 @@ impl Owners {
         aliases.chain(master).flat_map(|addr| self.addrs.rivals(addr))
     }
 
-    /// The groups whose masters had this history, when there are several.
-    pub(crate) fn sharers(&self, id: &ReplicationId) -> impl Iterator<Item = &GroupName> {
-        self.histories.rivals(id)
+    /// The group whose master is this process.
+    pub(crate) fn of_master(&self, process: &str) -> Option<&GroupName> {
+        self.masters.owner.get(process)
+    }
+
+    /// The groups whose master is this process, when there are several.
+    pub(crate) fn claimants_of_process(
+        &self,
+        process: &Arc<str>,
+    ) -> impl Iterator<Item = &GroupName> {
+        self.masters.rivals(process)
     }
 
     /// The group whose masters had this history, if there is exactly one such group.

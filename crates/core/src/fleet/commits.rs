@@ -28,6 +28,9 @@ impl Fleet {
         for (change, before) in changes.iter().zip(before) {
             self.note_changed(&change.group);
             self.owners.note(&change.group, before.as_deref(), change.entry.as_deref());
+        }
+        // Only now does an address that goes from one group to another have its owner.
+        for change in changes {
             let mine = own.filter(|(name, _)| **name == change.group).map(|(_, seq)| seq);
             self.apply_to_group(now, change, mine);
         }

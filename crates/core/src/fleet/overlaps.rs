@@ -1,36 +1,72 @@
-//! Merges groups when a registered name or address leads to a server of another group.
+//! Keeps each server in one group: merges groups that have the same servers, and passes on addresses that were reused.
 
 use std::cmp::Reverse;
 
 use super::{Fleet, Purpose};
 use crate::addr::Addr;
 use crate::event::Probed;
+use crate::group::Group;
 use crate::node::GroupName;
-use crate::record::Status;
+use crate::record::{Change, Status};
 use crate::time::Time;
 
 impl Fleet {
-    /// A registered name may resolve to an address that another group knows: it is that group's instance.
-    pub(super) fn socket_seen(&mut self, addr: &Addr, outcome: &Probed) {
-        let Probed::Replied { socket: Some(socket), facts, .. } = outcome else { return };
-        let socket = &**socket;
-        if socket == addr {
-            return;
-        }
-        let (Some(name), Some(owner)) = (self.owners.of(addr), self.owners.of(socket)) else {
+    /// Removes a new group before it gets an answer that comes from an instance of another group.
+    pub(super) fn merge_by_answer(&mut self, name: &GroupName, addr: &Addr, outcome: &Probed) {
+        let Probed::Replied { socket, facts, .. } = outcome else { return };
+        let Some(entry) = self.group(name).map(Group::entry).filter(|entry| !entry.confirmed)
+        else {
             return;
         };
-        if name != owner
-            && !self.group(owner).is_some_and(|it| it.disowns(socket, facts.as_deref()))
-        {
-            let (name, owner) = (name.clone(), owner.clone());
-            self.merge(&name, &owner);
+        let (socket, facts) = (socket.as_deref().unwrap_or(addr), facts.as_deref());
+        let owner = if let Some(owner) = self.owners.of(socket).filter(|owner| *owner != name) {
+            self.group(owner).is_some_and(|group| !group.disowns(socket, facts)).then_some(owner)
+        } else {
+            let process =
+                facts.filter(|_| *addr == entry.master).and_then(|facts| facts.run_id.as_ref());
+            let owner = process.and_then(|process| self.owners.of_master(process));
+            owner.filter(|owner| {
+                *owner != name && (self.is_expendable(name) || !self.is_expendable(owner))
+            })
+        };
+        if let Some(owner) = owner.cloned() {
+            self.remove_for(name, &owner);
         }
     }
 
+    pub(super) fn settle_overlaps(&mut self, now: Time, name: &GroupName) {
+        if self.record.entry(name).is_some_and(|entry| !entry.confirmed) {
+            return self.merge_new(name);
+        }
+        self.merge_confirmed(name);
+        if let Some(token) = self.leadership.token().filter(|_| self.proposals.may_transfer(now))
+            && let Some(changes) = self.transfer_to(now, name)
+        {
+            self.propose(token, Purpose::Transfer { at: now }, changes.into());
+        }
+    }
+
+    /// The changes that give a group the address of one of its replicas. They are committed together, because another master
+    /// may still list that address, and its group would take it first.
+    fn transfer_to(&self, now: Time, name: &GroupName) -> Option<[Change; 2]> {
+        let (ctx, group) = (self.context(now), self.guarded(name)?);
+        group.wanted_addresses(&ctx).into_iter().find_map(|(addr, owner)| {
+            // It may not have received its part of the last commit yet.
+            let from = self
+                .guarded(&owner)
+                .filter(|from| from.revision() == self.record.revision(&owner))?;
+            let (without, history) = from.entry_without(&ctx, &addr, group)?;
+            let removal = self.change(&owner, history.reason.clone(), Some(without));
+            let mut with = group.entry().clone();
+            with.add_replica(&addr);
+            let addition = self.change(name, format!("{addr} is a replica of {name}"), Some(with));
+            Some([Change { history: Some(history.into()), ..removal }, addition])
+        })
+    }
+
     /// Removes an unconfirmed group that turns out to be part of another group.
-    pub(super) fn check_merge(&mut self, name: &GroupName) {
-        let Some(group) = self.group(name).filter(|group| !group.entry().confirmed) else { return };
+    fn merge_new(&mut self, name: &GroupName) {
+        let Some(group) = self.group(name) else { return };
         // Another group may now own the registered master, or the server that it leads to.
         let master = Some(&group.entry().master);
         let owner = [master, group.leads_to()]
@@ -41,34 +77,38 @@ impl Fleet {
             *other < name || self.record.entry(other).is_some_and(|entry| entry.confirmed)
         });
         if let Some(owner) = owner.or(rival).cloned() {
-            self.merge(name, &owner);
+            self.remove_for(name, &owner);
         }
     }
 
-    /// A server that is registered under two addresses at once creates two groups, and both would fail it over. The group
-    /// that has had no changes yet is removed, unless it was given a name or a pause.
-    pub(super) fn check_twin(&mut self, name: &GroupName) {
+    /// Removes one of two groups that have both found the same master, if nothing is lost by that.
+    fn merge_confirmed(&mut self, name: &GroupName) {
         let Some(group) = self.group(name) else { return };
-        let twin = group
-            .possible_twins(&self.owners)
-            .find(|other| self.group(other).is_some_and(|other| other.has_master_of(group)));
-        let Some(twin) = twin.cloned() else { return };
-        let worth = |name: &GroupName| {
-            let entry = self.record.entry(name)?;
-            let is_named = name.as_str().parse::<Addr>().is_err();
-            Some((is_named, entry.epoch, entry.instances.len(), Reverse(name.clone())))
-        };
-        let (stays, goes) = if worth(&twin) > worth(name) { (&twin, name) } else { (name, &twin) };
-        let is_active = self.record.entry(goes).is_some_and(|entry| entry.status == Status::Active);
-        if is_active && worth(goes).is_some_and(|(is_named, epoch, ..)| !is_named && epoch == 0) {
-            self.remove_for(goes, stays);
+        let rival = group
+            .rivals(&self.owners)
+            .filter_map(|name| Some((name, self.group(name)?)))
+            .find(|(_, rival)| rival.has_master_of(group));
+        let Some(rival) = rival else { return };
+        let mut pair = [(name, group), rival];
+        pair.sort_by_key(|(name, group)| {
+            (is_chosen(name), group.entry().epoch, group.entry().instances.len(), Reverse(*name))
+        });
+        let [(goes, worse), (stays, better)] = pair;
+        if self.is_expendable(goes)
+            && !worse.has_replica_unknown_to(better)
+            && !better.has_replica_unknown_to(worse)
+        {
+            self.remove_for(&goes.clone(), &stays.clone());
         }
     }
 
-    fn merge(&mut self, name: &GroupName, owner: &GroupName) {
-        if self.record.entry(name).is_some_and(|entry| !entry.confirmed) {
-            self.remove_for(name, owner);
-        }
+    /// Whether a group was given neither a name nor a pause, and has had no change of master.
+    fn is_expendable(&self, name: &GroupName) -> bool {
+        !is_chosen(name)
+            && self
+                .record
+                .entry(name)
+                .is_some_and(|entry| entry.status == Status::Active && entry.epoch == 0)
     }
 
     fn remove_for(&mut self, name: &GroupName, owner: &GroupName) {
@@ -90,4 +130,9 @@ impl Fleet {
             group.distrust(now);
         }
     }
+}
+
+/// Whether a person has chosen the name. Otherwise it is the registered address.
+fn is_chosen(name: &GroupName) -> bool {
+    name.as_str().parse::<Addr>().is_err()
 }

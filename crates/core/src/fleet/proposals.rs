@@ -1,15 +1,19 @@
 //! The proposals that the fleet makes itself, and not one of its groups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{ProposalId, Request, RequestId};
 use crate::node::{GroupName, Token};
 use crate::record::Change;
+use crate::time::Time;
 
 /// Maximum number of requests that wait for one registration.
 const WAITING_MAX: usize = 1024;
+/// The pause after a transfer that is not committed.
+const TRANSFER_RETRY: Duration = Duration::from_secs(1);
 
 /// What a proposal of the fleet is for.
 #[derive(Debug)]
@@ -18,6 +22,8 @@ pub(super) enum Purpose {
     Request { id: RequestId, request: Request, tries: u32 },
     /// A registered group that turned out to be part of another.
     Merge(GroupName),
+    /// An address goes from one group to another.
+    Transfer { at: Time },
 }
 
 /// The proposals whose outcome is awaited.
@@ -26,6 +32,8 @@ pub(super) struct Proposals {
     last_id: u64,
     pending: BTreeMap<u64, Purpose>,
     merging: BTreeSet<GroupName>,
+    /// When the last transfer was proposed, unless it was committed.
+    transfer_at: Option<Time>,
     registrations: BTreeMap<u64, PendingRegistration>,
 }
 
@@ -72,6 +80,8 @@ impl Proposals {
     pub(super) fn open(&mut self, token: Token, purpose: Purpose, changes: Vec<Change>) -> Action {
         if let Purpose::Merge(name) = &purpose {
             self.merging.insert(name.clone());
+        } else if let Purpose::Transfer { at } = purpose {
+            self.transfer_at = Some(at);
         }
         self.last_id += 1;
         if let Purpose::Request { request, .. } = &purpose
@@ -106,6 +116,14 @@ impl Proposals {
     /// The groups whose removal was proposed because they are part of another group.
     pub(super) fn merging(&self) -> &BTreeSet<GroupName> {
         &self.merging
+    }
+
+    pub(super) fn may_transfer(&self, now: Time) -> bool {
+        self.transfer_at.is_none_or(|at| now >= at + TRANSFER_RETRY)
+    }
+
+    pub(super) fn end_transfer(&mut self) {
+        self.transfer_at = None;
     }
 
     pub(super) fn end_merge(&mut self, name: &GroupName) {

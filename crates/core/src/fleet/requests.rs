@@ -88,8 +88,10 @@ impl Fleet {
 
     pub(super) fn request_committed(&mut self, now: Time, proposal: u64) {
         let Some((purpose, waiting)) = self.proposals.close(proposal) else { return };
-        if let Purpose::Request { id, .. } = purpose {
-            self.answer(id, Answer::Done);
+        match purpose {
+            Purpose::Request { id, .. } => self.answer(id, Answer::Done),
+            Purpose::Transfer { .. } => self.proposals.end_transfer(),
+            Purpose::Merge(_) => {}
         }
         for (id, request) in waiting {
             self.try_request(now, id, request, 0);
@@ -116,6 +118,7 @@ impl Fleet {
                 self.answer(id, Answer::unknown(message));
             }
             (Purpose::Merge(name), _) => self.not_merged(now, &name),
+            (Purpose::Transfer { .. }, _) => {}
         }
         for (id, request) in waiting {
             match lost {

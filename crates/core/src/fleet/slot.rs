@@ -1,7 +1,10 @@
 //! A group with the fleet's bookkeeping for it.
 
+use std::sync::Arc;
+
 use crate::group::Group;
 use crate::node::GroupName;
+use crate::owners::Owners;
 use crate::schedule::{Crowd, Timer, Timers};
 use crate::time::Time;
 
@@ -13,11 +16,13 @@ pub(super) struct GroupSlot {
     armed: Option<Timer>,
     /// How many of its instances were in trouble when they were counted last.
     in_trouble: usize,
+    /// The process that `Owners` has as its master.
+    claimed: Option<Arc<str>>,
 }
 
 impl GroupSlot {
     pub(super) fn new(group: Group) -> Self {
-        Self { group, armed: None, in_trouble: 0 }
+        Self { group, armed: None, in_trouble: 0, claimed: None }
     }
 
     /// Sets the timer to the next timeout of the group.
@@ -34,6 +39,19 @@ impl GroupSlot {
     pub(super) fn recount(&mut self, now: Time, crowd: &mut Crowd) {
         let counted = std::mem::replace(&mut self.in_trouble, self.group.in_trouble());
         crowd.recount(now, counted, self.in_trouble);
+    }
+
+    /// Tells `owners` which process is the master of the group.
+    pub(super) fn claim(
+        &mut self,
+        name: &GroupName,
+        process: Option<Arc<str>>,
+        owners: &mut Owners,
+    ) {
+        if process != self.claimed {
+            owners.note_master(name, self.claimed.as_ref(), process.as_ref());
+            self.claimed = process;
+        }
     }
 
     /// Takes a removed group out of the timers and the count of failing instances.

@@ -147,7 +147,7 @@ impl Group {
         if changed || awaited {
             self.orders.mark_view_changed(changed);
             self.react(ctx);
-        } else if !self.is_quiet(addr) && !self.is_old_news(ctx.now, refused) {
+        } else if !self.is_quiet(ctx, addr) && !self.is_old_news(ctx.now, refused) {
             self.step(ctx);
         }
     }
@@ -211,7 +211,7 @@ impl Group {
     }
 
     /// Whether an unchanged answer from this instance cannot affect any decision.
-    fn is_quiet(&self, addr: &Addr) -> bool {
+    fn is_quiet(&self, ctx: &Context<'_>, addr: &Addr) -> bool {
         let Knowledge { record, watches, reign, conclusion, .. } = &self.knowledge;
         // Without a working link to a known server the diagnosis can change with time alone. A name that the replicas use
         // for the master holds only while the master lists them.
@@ -230,6 +230,7 @@ impl Group {
         conclusion.diagnosis() == Diagnosis::Healthy
             && self.is_idle()
             && !self.lead.learning.is_waiting()
+            && self.rivals(ctx.owners).next().is_none()
             && !self.lead.request.is_open()
             && reign.restarted().is_none()
             && self.knowledge.manners().finds_common

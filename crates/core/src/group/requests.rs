@@ -5,9 +5,7 @@ use std::sync::Arc;
 use super::{Context, Group};
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode, RequestId, Tunable};
-use crate::instance::Facts;
-use crate::node::{GroupName, NodeId};
-use crate::owners::Owners;
+use crate::node::NodeId;
 use crate::policy::Policy;
 use crate::procedures::request::RequestedChange;
 use crate::record::{GivenRule, GroupEntry, HistoryEntry, Kept, Kind, Outcome, Status};
@@ -126,7 +124,7 @@ impl Group {
     ) -> Result<(GroupEntry, HistoryEntry), Refusal> {
         let (name, watches) = (&self.knowledge.name, &self.knowledge.watches);
         let (addr, master) = (self.knowledge.instance_named(addr)?, &self.entry().master);
-        let mut entry = self.knowledge.record.draft();
+        let entry = self.entry();
         if addr == master {
             let why = format!(
                 "{addr} is the recorded master of the group {name}, not a replica; nothing was changed"
@@ -151,17 +149,30 @@ impl Group {
             );
             return Err((RefusalCode::Refused, why));
         }
-        let reason = match entry.instances.remove(addr).and_then(|known| known.fenced) {
+        let reason = match entry.instances.get(addr).and_then(|known| known.fenced.as_ref()) {
             None => format!("{addr} was forgotten on request"),
             Some(fenced) => format!(
                 "{addr} was forgotten on request; its min-replicas-to-write remains {}, and was {} before redis-failover set it",
                 fenced.set.to_write, fenced.former.to_write
             ),
         };
+        Ok(self.forget(now, me, addr, reason))
+    }
+
+    /// The entry without an instance, and the history entry that gives the reason.
+    pub(super) fn forget(
+        &self,
+        now: Time,
+        me: &NodeId,
+        addr: &Addr,
+        reason: String,
+    ) -> (GroupEntry, HistoryEntry) {
+        let mut entry = self.knowledge.record.draft();
+        entry.instances.remove(addr);
         entry.history_next += 1;
         let history =
             self.knowledge.history(now, me, Kind::ReplicaEvent, reason).ended(now, Outcome::Done);
-        Ok((entry, HistoryEntry { old_master: addr.clone(), ..history }))
+        (entry, HistoryEntry { old_master: addr.clone(), ..history })
     }
 
     /// The entry to commit for a request to remove the group; `None`: it is removed at once, because no setting has to be
@@ -177,46 +188,5 @@ impl Group {
     /// The entry that cancels a pending removal of the group.
     pub(crate) fn staying_entry(&self) -> Option<GroupEntry> {
         self.entry().leaving.map(|_| GroupEntry { leaving: None, ..self.knowledge.record.draft() })
-    }
-
-    /// The server that a registered address leads to, when it is a replica.
-    pub(crate) fn leads_to(&self) -> Option<&Addr> {
-        self.knowledge.watches.current(&self.entry().master)?.follows()
-    }
-
-    /// Whether the master of another group is this one's: it has the same address, or answers as a master to both.
-    pub(crate) fn has_master_of(&self, other: &Self) -> bool {
-        let [ours, theirs] = [self, other].map(|group| {
-            group.knowledge.watches.serving(&group.entry().master).filter(|it| it.is_master())
-        });
-        self.entry().master == other.entry().master
-            || ours.zip(theirs).is_some_and(|(a, b)| a.is_twin_of(b))
-    }
-
-    /// The other groups that may have the same master. They share its address or its history, or own its replicas if it has no
-    /// history.
-    pub(crate) fn possible_twins<'a>(
-        &'a self,
-        owners: &'a Owners,
-    ) -> impl Iterator<Item = &'a GroupName> {
-        let history = self.entry().lineage.first();
-        let master = if history.is_none() { self.knowledge.master_facts() } else { None };
-        let by_replicas =
-            master.into_iter().flat_map(Facts::replicas).filter_map(|addr| owners.of(addr));
-        let by_history = history.into_iter().flat_map(|id| owners.sharers(id));
-        let by_address = owners.claimants_of_master(self.entry());
-        by_address.chain(by_history).chain(by_replicas).filter(|name| **name != self.knowledge.name)
-    }
-
-    /// Whether the server that answered at one of this group's addresses is known not to be its instance.
-    pub(crate) fn disowns(&self, socket: &Addr, facts: Option<&Facts>) -> bool {
-        self.knowledge.disowns(socket, facts)
-    }
-
-    /// Ignores earlier answers from an unconfirmed address until it has answered again.
-    pub(crate) fn distrust(&mut self, now: Time) {
-        if !self.entry().confirmed {
-            self.knowledge.term.distrust(now);
-        }
     }
 }

@@ -28,10 +28,8 @@ impl See<'_> {
         } else {
             self.conclusion.reason().to_owned()
         };
-        match self.describe_fencing() {
-            Some(fencing) => format!("{reason}; {fencing}"),
-            None => reason,
-        }
+        let parts = [Some(reason), self.describe_replica_owned_by_other(), self.describe_fencing()];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 
     /// Diagnoses the group. `dissent` is what speaks against the death of its master.
@@ -44,6 +42,11 @@ impl See<'_> {
             let why =
                 "no leader is known, so no node acts on any group; this node continues to monitor";
             return (Diagnosis::QuorumLost, why.to_owned());
+        }
+        let shared = self.describe_rival().map(|why| (Diagnosis::MasterMisconfigured, why));
+        // Only the owner of an address gets its answers.
+        if let Some(shared) = shared.clone().filter(|_| self.is_foreign(master)) {
+            return shared;
         }
         let isolated = self.reign.isolated_since().map(|_| Death::Unreachable);
         if let Some(death) = watch.death().or(isolated) {
@@ -88,6 +91,7 @@ impl See<'_> {
                 .wrong_with_master(watch, dissent)
                 .or_else(|| self.wrong_role())
                 .or_else(|| self.unseen_loss())
+                .or(shared)
                 .or_else(|| self.wrong_with_replicas())
                 .unwrap_or_else(|| self.healthy(watch)),
         }

@@ -6,6 +6,9 @@ use std::time::Duration;
 use crate::addr::Addr;
 use crate::instance::{Facts, Role};
 use crate::knowledge::watches::Watches;
+use crate::limits::INSTANCES_PER_GROUP_MAX;
+use crate::node::GroupName;
+use crate::owners::Owners;
 use crate::record::{GroupEntry, Known};
 
 /// A master lists a replica as soon as that acknowledged something, which it does each second.
@@ -34,6 +37,20 @@ impl GroupEntry {
     /// Whether a replica follows the recorded master, under a name that the record knows.
     pub(crate) fn follows_master(&self, facts: &Facts) -> bool {
         self.followed_by(facts) == Some(&self.master)
+    }
+
+    /// The other group that a replica follows, unless it has this group's history. Nothing else identifies a replica of LedisDB,
+    /// or one that waits for its first copy.
+    pub(crate) fn other_group_followed_by<'a>(
+        &self,
+        owners: &'a Owners,
+        addr: &Addr,
+        facts: &Facts,
+    ) -> Option<&'a GroupName> {
+        let of = facts.follows().filter(|_| !self.shares_history(facts))?;
+        owners
+            .of(of)
+            .filter(|_| self.instance_called(of).is_none() && !is_of_another_host(of, addr))
     }
 
     /// Whether an instance is, or was, on a history of the group's masters.
@@ -78,6 +95,14 @@ impl GroupEntry {
         self.edit(addr, |known| known.attached = true);
     }
 
+    /// Records a replica that the master lists, unless the group is full.
+    pub(crate) fn add_replica(&mut self, addr: &Addr) {
+        if self.instances.len() < INSTANCES_PER_GROUP_MAX {
+            self.instances.entry(addr.clone()).or_default();
+            self.attach(addr);
+        }
+    }
+
     /// The address by which one instance can be told of another. A loopback address leads to the host that uses it, so it
     /// is never told to an instance on another host; `None` when no other address is known.
     pub(crate) fn address_for(&self, told: &Addr, of: &Addr) -> Option<Addr> {
@@ -117,12 +142,16 @@ impl GroupEntry {
 pub(crate) fn follows_recorded(
     entry: &GroupEntry,
     watches: &Watches,
+    owners: &Owners,
     addr: &Addr,
     facts: &Facts,
 ) -> bool {
     let Some(of) = facts.follows() else { return false };
     if let Some(of) = entry.instance_called(of) {
         return *of == entry.master;
+    }
+    if entry.other_group_followed_by(owners, addr, facts).is_some() {
+        return false;
     }
     let master = watches.facts(&entry.master);
     let listed = master.is_some_and(|master| entry.is_listed_by(master, addr));
@@ -251,17 +280,20 @@ mod tests {
         entry.lineage = vec![id("h"), id("before")];
         entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
         let watches = crate::sample::watches([watch(1, master(at(0)))]);
-        let up = Link::Up { last_io_secs: 0 };
+        let (owners, up) = (Owners::default(), Link::Up { last_io_secs: 0 });
         let facts = replica(at(0), &addr(99), up.clone());
-        assert!(follows_recorded(&entry, &watches, &addr(2), &facts));
+        assert!(follows_recorded(&entry, &watches, &owners, &addr(2), &facts));
         let straggler = Facts { replication_id: Some(id("before")), ..facts.clone() };
-        assert!(!follows_recorded(&entry, &watches, &addr(2), &straggler));
+        assert!(!follows_recorded(&entry, &watches, &owners, &addr(2), &straggler));
         let listing = Facts { role: Role::Master { replicas: vec![addr(2)] }, ..master(at(0)) };
         let watches = crate::sample::watches([watch(1, listing)]);
-        assert!(follows_recorded(&entry, &watches, &addr(2), &straggler));
+        assert!(follows_recorded(&entry, &watches, &owners, &addr(2), &straggler));
         entry.instances.insert(addr(3), Known::default());
         let sibling = replica(at(0), &addr(3), up);
-        assert!(!follows_recorded(&entry, &watches, &addr(2), &sibling), "a known other one");
+        assert!(
+            !follows_recorded(&entry, &watches, &owners, &addr(2), &sibling),
+            "a known other one"
+        );
     }
 
     #[test]

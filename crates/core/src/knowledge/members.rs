@@ -9,6 +9,7 @@ use super::second_master::SecondMaster;
 use super::watches::Watches;
 use crate::addr::Addr;
 use crate::instance::ReplicationId;
+use crate::owners::Owners;
 use crate::record::GroupEntry;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -83,7 +84,13 @@ impl Members {
     }
 
     /// Takes in the latest answers. This node has known the recorded master since `master_since`.
-    pub(super) fn update(&mut self, entry: &GroupEntry, watches: &Watches, master_since: Time) {
+    pub(super) fn update(
+        &mut self,
+        entry: &GroupEntry,
+        watches: &Watches,
+        owners: &Owners,
+        master_since: Time,
+    ) {
         for (addr, watch) in watches.iter() {
             let Some(member) = self.0.get_mut(addr) else { continue };
             member.followed.take_if(|followed| followed.has_restarted(watch));
@@ -91,7 +98,7 @@ impl Members {
             let since = watch.answers_since().max(master_since);
             if let Some(facts) = watch.current().filter(|facts| facts.asked_at >= since)
                 && (facts.link_up() || member.followed.is_none())
-                && follows_recorded(entry, watches, addr, facts)
+                && follows_recorded(entry, watches, owners, addr, facts)
             {
                 let of = facts.follows().unwrap_or(&entry.master).clone();
                 let (run_id, since) = (facts.run_id.clone(), watch.answers_since());

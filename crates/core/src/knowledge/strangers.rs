@@ -51,6 +51,12 @@ impl See<'_> {
                  forget it in this group. If it is this group's server and has copied the wrong data, point it at {master}"
             ));
         }
+        if let Some(group) = self.record.other_group_followed_by(self.ctx.owners, addr, facts) {
+            return Some(format!(
+                "{addr} follows a server of the group {group}, and may be a different server now: forget it, or point it at \
+                 {master}"
+            ));
+        }
         // Without replication ids the server cannot be identified.
         let has_name = facts.replication_id.is_some();
         if !has_name || !known.attached || watch.keys_now() == Some(0) {

@@ -8,9 +8,9 @@ use crate::knowledge::See;
 use crate::knowledge::identity::{is_unlisted, twins};
 use crate::knowledge::lineage::{is_emptied_copy, is_foreign_history, newest_since};
 use crate::knowledge::virtual_address::VirtualAddress;
-use crate::limits::{INSTANCES_PER_GROUP_MAX, LINEAGE_MAX};
+use crate::limits::LINEAGE_MAX;
 use crate::plan::Plan;
-use crate::record::{FullCopy, GroupEntry, HistoryEntry, Kind, Known, Outcome};
+use crate::record::{FullCopy, GroupEntry, HistoryEntry, Kind, Outcome};
 use crate::watch::Watch;
 
 mod copies;
@@ -38,7 +38,9 @@ impl Learning {
             see.join(&mut entry, &one, &other);
         }
         see.join_dead_twins(&mut entry);
-        self.lists_stranger = learn_from_master(see, &mut entry);
+        see.drop_foreign_replicas(&mut entry);
+        self.lists_stranger = see.replicas_owned_by_others().next().is_some();
+        learn_from_master(see, &mut entry);
         learn_names(see, &mut entry);
         learn_from_replicas(plan, &mut entry);
         copies::learn_of_own_data(plan, &mut entry);
@@ -92,11 +94,10 @@ pub(crate) fn learn_virtual_address(plan: &mut Plan<'_>) -> bool {
     true
 }
 
-/// Returns whether the master lists a replica that another group owns.
-fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) -> bool {
+fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) {
     let master = entry.master.clone();
-    let Some(facts) = see.watches.current(&master) else { return false };
-    let Role::Master { replicas } = &facts.role else { return false };
+    let Some(facts) = see.watches.current(&master) else { return };
+    let Role::Master { replicas } = &facts.role else { return };
     entry.flavor = Some(facts.flavor);
     // The history of a master that may have lost its data is not recorded until that is settled.
     if see.restart_in_doubt().is_none() {
@@ -111,7 +112,6 @@ fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) -> bool {
         }
     }
     entry.edit(&master, |known| (known.attached, known.trouble) = (true, None));
-    let mut lists_stranger = false;
     for addr in replicas {
         if let Some(from) =
             entry.instance_of(addr).filter(|from| entry.has_moved(facts, from, addr))
@@ -121,14 +121,10 @@ fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) -> bool {
         }
         match entry.instance_of(addr).cloned() {
             Some(addr) => entry.attach(&addr),
-            None if see.is_foreign(addr) => lists_stranger = true,
-            None if entry.instances.len() < INSTANCES_PER_GROUP_MAX => {
-                entry.instances.insert(addr.clone(), Known { attached: true, ..Known::default() });
-            }
-            None => {}
+            None if see.is_foreign(addr) => {}
+            None => entry.add_replica(addr),
         }
     }
-    lists_stranger
 }
 
 /// A replica that the master lists follows it by some name. That may be a host name from a configuration file, which leads to
@@ -151,6 +147,7 @@ fn learn_names(see: &See<'_>, entry: &mut GroupEntry) {
             if is_current
                 && master.asked_at >= watch.standing_since()
                 && facts.replication_id == master.replication_id
+                && entry.other_group_followed_by(see.ctx.owners, addr, facts).is_none()
             {
                 entry.add_master_name(name);
             }

@@ -193,7 +193,10 @@ fn an_address_that_another_groups_server_was_given_is_left_alone() {
         desk.start(2);
         desk.pass(60_000);
         assert_eq!(told(&desk), [], "it follows {follows:?}");
-        assert!(why(&desk).contains("forget it in this group"), "{}", why(&desk));
+        match follows {
+            None => assert!(why(&desk).contains("forget it in this group"), "{}", why(&desk)),
+            Some(_) => assert_eq!(desk.view().instances.len(), 2, "it has joined the other group"),
+        }
         desk.kill(1);
         desk.pass(5_000);
         assert_eq!((desk.master(), told(&desk)), (3, vec![(3, None)]), "it follows {follows:?}");

@@ -29,6 +29,9 @@ pub(crate) struct Desk {
     pub(crate) run_ids: BTreeMap<Addr, String>,
     /// The number of keys of each server that reports it.
     pub(crate) keys: BTreeMap<Addr, u64>,
+    pub(crate) flavor: Flavor,
+    /// The servers that accept only the login of one group.
+    pub(crate) logins: BTreeMap<Addr, &'static str>,
     /// The result of probing an address at which no server runs.
     pub(crate) without_server: Probed,
     pub(crate) answers: Vec<Answer>,
@@ -82,6 +85,8 @@ impl Desk {
             loaded: BTreeMap::new(),
             run_ids: BTreeMap::new(),
             keys: BTreeMap::new(),
+            flavor: Flavor::Redis,
+            logins: BTreeMap::new(),
             without_server: Probed::Refused,
             answers: Vec::new(),
             commanded: None,
@@ -145,7 +150,7 @@ impl Desk {
                 Action::Propose { id, changes, .. } => {
                     self.proposed.push(Event::Committed { id: Some(id), changes });
                 }
-                Action::Probe { addr, seq, .. } => self.answer_probe(addr, seq),
+                Action::Probe { group, addr, seq, .. } => self.answer_probe(&group, addr, seq),
                 Action::Answer { answer, .. } => self.answers.push(answer),
                 Action::Command { ref addr, .. } => match &mut self.commanded {
                     Some(commanded) => commanded.push(addr.port()),
@@ -160,23 +165,30 @@ impl Desk {
         }
     }
 
-    fn answer_probe(&mut self, addr: Addr, seq: u64) {
+    fn answer_probe(&mut self, group: &GroupName, addr: Addr, seq: u64) {
         let socket = self.sockets.get(&addr).unwrap_or(&addr);
         let server = if self.servers.contains_key(&addr) { &addr } else { socket };
         let run_id = self.run_ids.get(server).cloned().unwrap_or_else(|| server.to_string());
         let outcome = match self.servers.get(server) {
             None => self.without_server.clone(),
+            Some(_) if self.logins.get(server).is_some_and(|of| *of != group.as_str()) => {
+                Probed::Replied {
+                    health: Health::Auth("WRONGPASS".to_owned()),
+                    facts: None,
+                    socket: None,
+                }
+            }
             Some(role) => Probed::Replied {
                 health: Health::Fine,
                 facts: Some(Box::new(Facts {
                     asked_at: self.now,
-                    flavor: Flavor::Redis,
+                    flavor: self.flavor,
                     version: "7.0.15".into(),
                     run_id: Some(run_id.into()),
                     role: role.clone(),
-                    replication_id: Some(ReplicationId(
-                        self.histories.get(server).copied().unwrap_or("h").into(),
-                    )),
+                    replication_id: (self.flavor == Flavor::Redis).then(|| {
+                        ReplicationId(self.histories.get(server).copied().unwrap_or("h").into())
+                    }),
                     second_replication_id: self
                         .loaded
                         .get(server)

@@ -7,6 +7,7 @@ mod hosts;
 mod moving_addresses;
 mod names;
 mod reused_addresses;
+mod two_groups;
 
 use desk::*;
 

@@ -232,7 +232,5 @@ fn a_replica_that_came_by_the_outdated_name_of_another_groups_master_is_not_take
     }
     desk.commanded = None;
     desk.pass(60_000);
-    let view = desk.fleet.view(desk.now, &GroupName::from(&on_host("b"))).expect("it stays");
-    let why = view.diagnosis.not_acting_because.unwrap_or_default();
-    assert!(why.contains("has the data of the group a:1"), "{why}");
+    assert_eq!(desk.hosts(), ["10.0.0.3", "a 10.0.0.1", "b 10.0.0.2"], "it is in the first group");
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 use common::daemon::Launch;
 use common::netns::{Host, Network};
 use common::scenario::{
-    guard, holds_for, on_each_kind, switch_over, wait_for_failover, wait_until_guarded,
+    guard, guard_by_file, holds_for, on_each_kind, switch_over, wait_for_failover,
+    wait_until_guarded,
 };
-use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind};
+use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 use serde_json::json;
 
 /// Longer than the delay of an uncertain repair, and than a full sync.
@@ -42,6 +43,55 @@ fn another_teams_replica_at_the_address_of_a_dead_one_keeps_its_data() {
 }
 
 const PORT: u16 = 6379;
+
+/// Two groups take their addresses from one pool, as containers do.
+#[test]
+fn a_replica_at_the_address_of_another_groups_old_master_replaces_its_own_master() {
+    let cases =
+        [(ServerKind::Redis, false), (ServerKind::Redis, true), (ServerKind::Ledisdb, false)];
+    for (kind, has_passwords) in cases {
+        let Some(network) = Network::start(3) else { return };
+        let names = ["a", "b"];
+        let start = |group: usize, host: usize, master: Option<&Server>| {
+            let options = Options::new().on(network.host(host)).at(PORT);
+            let with_password = options.clone().requirepass(names[group]).masterauth(names[group]);
+            let options = if has_passwords { with_password } else { options };
+            let options = match (master, kind == ServerKind::Ledisdb) {
+                (None, _) => options,
+                (Some(master), true) => options.arg(&format!("-slaveof={}", master.addr())),
+                (Some(master), false) => {
+                    options.set("replicaof", &format!("{} {PORT}", master.ip()))
+                }
+            };
+            Server::start(kind, &options)
+        };
+        let mut masters = [0, 1].map(|group| (start(group, group, None), group));
+        let mut config = "check_interval = 100\n".to_owned();
+        for (name, (master, _)) in names.iter().zip(&masters) {
+            master.cmd(&["SET", "whose", name]);
+            let login =
+                master.password().map(|it| format!("redis_password = '{it}'")).unwrap_or_default();
+            config = format!(
+                "{config}[[group]]\nname = '{name}'\nmaster = '{}'\n{login}\n",
+                master.addr()
+            );
+        }
+        let daemon = guard_by_file(&config);
+
+        let mut free = 2;
+        for group in [0, 1, 0, 1] {
+            let (name, replica) = (names[group], start(group, free, Some(&masters[group].0)));
+            wait_until("it has the data", PATIENCE, || {
+                (replica.cmd(&["GET", "whose"]) == name).then_some(())
+            });
+            daemon.wait_for(name, PATIENCE, |view| view["successor"] == replica.addr());
+            masters[group].0.kill9();
+            daemon.wait_for(name, PATIENCE, |view| view["master"] == replica.addr());
+            assert_eq!([replica.role(), replica.cmd(&["GET", "whose"])], ["master", name]);
+            (_, free) = std::mem::replace(&mut masters[group], (replica, free));
+        }
+    }
+}
 
 fn guard_on(host: &Host, master: &str) -> Daemon {
     guard_with(host, master, &[])
@@ -140,7 +190,7 @@ fn a_name_that_is_moved_after_a_switchover_is_noticed_although_the_old_master_st
     daemon.wait_for(&name, PATIENCE, |view| view["successor"].is_string());
     here.let_name_mean("db", here);
     let connection = format!("laddr={} ", group.master.addr());
-    common::wait_until("the node uses the second address", PATIENCE, || {
+    wait_until("the node uses the second address", PATIENCE, || {
         let clients = group.master.cmd(&["CLIENT", "LIST"]);
         clients
             .lines()
@@ -317,7 +367,7 @@ fn swap_addresses(options: &Options, meanwhile: [Option<u64>; 2]) {
         hosts.reverse();
         replicas = start(hosts);
         if meanwhile == [None, None] {
-            common::wait_until("both servers are recognised", PATIENCE, || {
+            wait_until("both servers are recognised", PATIENCE, || {
                 (daemon.log().matches("runs now").count() == 2 * round).then_some(())
             });
         }
@@ -343,7 +393,7 @@ fn a_replica_that_found_another_master_under_an_outdated_name_is_brought_back() 
     let name = format!("db:{PORT}");
     let daemon = guard_on(first, &name);
     let holds = |whose: &str| {
-        common::wait_until(whose, PATIENCE, || {
+        wait_until(whose, PATIENCE, || {
             replica.try_cmd(&["GET", "whose"]).ok().filter(|value| value.contains(whose))
         })
     };

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use super::DiagnosisWithReason;
-use crate::instance::Role;
+use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::diagnosis::Diagnosis;
 use crate::view::State;
@@ -73,8 +73,8 @@ impl See<'_> {
             return waiting(addr);
         }
         if self.others().next().is_none() {
-            let role = self.master_facts().map(|facts| &facts.role);
-            if matches!(role, Some(Role::Master { replicas }) if !replicas.is_empty()) {
+            let mut listed = self.master_facts().into_iter().flat_map(Facts::replicas);
+            if listed.any(|addr| !self.is_foreign(addr)) {
                 return waiting(&"its replicas");
             }
             let why =

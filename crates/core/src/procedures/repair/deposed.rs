@@ -160,6 +160,12 @@ fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Optio
              forced failover, or remove the group and register its new master"
         ));
     }
+    if let Some(group) = see.record.other_group_followed_by(see.ctx.owners, master, facts) {
+        return Some(format!(
+            "{what}, a server of the group {group}, and may be a different server now: choose the master with a forced \
+             failover, or make {master} a master again"
+        ));
+    }
     if let Some(other) = rival(see) {
         return Some(format!(
             "{what}, and the master {other} may lack some of its data: choose the master with a failover, or point {master} back"
