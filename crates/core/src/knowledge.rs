@@ -364,11 +364,6 @@ impl See<'_> {
         facts.is_some_and(|facts| facts.asked_at >= since && self.record.follows_master(facts))
     }
 
-    /// See [`identity::follows_recorded`].
-    pub(crate) fn follows_recorded(&self, addr: &Addr, facts: &Facts) -> bool {
-        identity::follows_recorded(&self.record, &self.watches, self.ctx.owners, addr, facts)
-    }
-
     /// See [`Facts::needs_full_copy`]; by the last readings of an instance and of the recorded master.
     pub(crate) fn needs_full_copy(&self, addr: &Addr) -> bool {
         let both = self.watches.facts(addr).zip(self.facts_of(&self.record.master));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::See;
 use crate::addr::Addr;
 use crate::instance::{Facts, Role};
 use crate::knowledge::watches::Watches;
@@ -134,11 +135,27 @@ impl GroupEntry {
     }
 }
 
+impl See<'_> {
+    /// See [`follows_recorded`]. A master without a history may fail to list a replica. So a process that has followed it still
+    /// counts after it was given an unknown address, if that has the master's port and delivers its data.
+    pub(crate) fn follows_recorded(&self, addr: &Addr, facts: &Facts) -> bool {
+        let may_be_another_name = |of: &Addr| {
+            facts.replication_id.is_none()
+                && self.members.followed(addr).is_some()
+                && self.record.instance_called(of).is_none()
+                && !self.is_foreign(of)
+                && master_has_port(&self.record, of.port())
+                && !self.watches.is_unfed(addr)
+        };
+        follows_recorded(&self.record, &self.watches, self.ctx.owners, addr, facts)
+            || facts.follows().is_some_and(may_be_another_name)
+    }
+}
+
 /// Whether an instance follows the recorded master, by whatever name it calls it.
 ///
 /// A known address is decisive. An unknown address may be another name of the master. The master's list of replicas or a
-/// shared history confirms that, unless the master identifies all its replicas and this instance is not among them. Without
-/// histories to compare, the address must at least have the master's port and deliver the master's data.
+/// shared history confirms that, unless the master identifies all its replicas and this instance is not among them.
 pub(crate) fn follows_recorded(
     entry: &GroupEntry,
     watches: &Watches,
@@ -162,12 +179,9 @@ pub(crate) fn follows_recorded(
             || entry.lineage.contains(id)
             || master.is_some_and(|master| master.replication_id.as_ref() == Some(id))
     });
-    listed && fits
-        || attached
-            && match &facts.replication_id {
-                Some(id) => entry.lineage.first() == Some(id) && !is_unlisted(entry, watches, addr),
-                None => master_has_port(entry, of.port()) && !watches.is_unfed(addr),
-            }
+    let is_on_newest =
+        facts.replication_id.as_ref().is_some_and(|id| entry.lineage.first() == Some(id));
+    listed && fits || attached && is_on_newest && !is_unlisted(entry, watches, addr)
 }
 
 /// Whether the recorded master lists only other replicas, each by an address at which a replica of it answers. Any other

@@ -98,6 +98,8 @@ impl Members {
             let since = watch.answers_since().max(master_since);
             if let Some(facts) = watch.current().filter(|facts| facts.asked_at >= since)
                 && (facts.link_up() || member.followed.is_none())
+                // The master's list can be outdated, so it vouches only for a replica whose history can be compared.
+&& (entry.is_related(facts) || facts.link_up() && facts.replication_id.is_some())
                 && follows_recorded(entry, watches, owners, addr, facts)
             {
                 let of = facts.follows().unwrap_or(&entry.master).clone();

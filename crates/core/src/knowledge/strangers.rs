@@ -57,15 +57,11 @@ impl See<'_> {
                  {master}"
             ));
         }
-        // Without replication ids the server cannot be identified.
-        let has_name = facts.replication_id.is_some();
-        if !has_name || !known.attached || watch.keys_now() == Some(0) {
-            return None;
-        }
-        if self.policy.has(Mutation::AddressIsServer) {
+        if !known.attached || self.policy.has(Mutation::AddressIsServer) {
             return None;
         }
         match &facts.role {
+            // Even an empty one may be another group's, and wait for its first copy.
             Role::Replica { master: of, .. } => {
                 (!self.record.is_related(facts)).then(|| {
                     format!(
@@ -74,6 +70,8 @@ impl See<'_> {
                     )
                 })
             }
+            // Without a replication id, a master cannot be identified.
+            Role::Master { .. } if facts.replication_id.is_none() || watch.keys_now() == Some(0) => None,
             Role::Master { .. } if self.has_only_unknown_replicas(facts) => Some(format!(
                 "{addr} is a master of replicas that do not belong to this group: its address may have been given to \
                  another server, which is left alone; forget it in this group"

@@ -157,6 +157,11 @@ impl Watches {
         noted.copied().unwrap_or_else(|| master.offset.saturating_sub(facts.offset))
     }
 
+    /// Whether the offset of a replica lies between those that the master reported before and after it.
+    pub(crate) fn keeps_pace(&self, master: &Facts, replica: &Addr, facts: &Facts) -> bool {
+        facts.offset <= master.offset && self.lag(master, replica, facts) == 0
+    }
+
     /// Records which replicas have a link and are behind the master.
     pub(crate) fn note_standstills(&mut self, master: &Addr) {
         let Some(of) = self.current_master(master) else { return self.standstills.clear() };

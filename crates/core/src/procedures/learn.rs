@@ -139,8 +139,15 @@ fn learn_names(see: &See<'_>, entry: &mut GroupEntry) {
         };
         if entry.is_listed_by(master, addr) {
             // Without histories, an old answer or an old entry in the list can give it the name of the previous master.
-            let may_take =
-                entry.instance_called(name).is_none() || !see.members.has_stale_listing(addr);
+            let is_stale = see.members.has_stale_listing(addr);
+            let may_take = match entry.instance_called(name) {
+                Some(_) => !is_stale,
+                // It may be a stranger's name, unless the list is newer than the link.
+                None if is_stale || see.members.followed(addr).is_some() => {
+                    see.watches.keeps_pace(master, addr, facts)
+                }
+                None => true,
+            };
             let is_current =
                 facts.replication_id.is_some() || may_take && Some(facts.asked_at) >= listed_since;
             // Its previous master may still list it for a moment.

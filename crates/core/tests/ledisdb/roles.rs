@@ -94,6 +94,35 @@ fn a_replica_that_gets_no_data_from_an_unknown_address_is_only_reported() {
     assert!(why.contains("receives no data of 127.0.0.1:1"), "{why}");
 }
 
+/// Starts a replica of an address that has the master's port, and is unknown to the group.
+fn start_with_unknown_master(desk: &mut Desk, port: u16, offset: u64) {
+    desk.starts(port, Some(99));
+    let server = desk.server(port);
+    (server.offset, server.calls_it) = (offset, Addr::new("10.0.0.9", 1).ok());
+    desk.pass(30_000);
+}
+
+#[test]
+fn a_strangers_replica_at_the_address_of_the_old_master_keeps_its_data() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    start_with_unknown_master(&mut desk, 1, 100);
+    assert_eq!((desk.view().diagnosis.name, desk.told(1)), ("ReplicaOfWrongMaster", vec![]));
+}
+
+#[test]
+fn an_outdated_list_vouches_only_for_a_replica_with_the_offset_of_the_master() {
+    for (offset, master, told) in [(40, 3, vec![]), (500, 3, vec![]), (100, 2, vec!["promote"])] {
+        let mut desk = Desk::new();
+        desk.server(2).is_listed = true;
+        desk.kill(2);
+        start_with_unknown_master(&mut desk, 2, offset);
+        desk.kill(1);
+        desk.pass(30_000);
+        assert_eq!((desk.master(), desk.told(2)), (master, told), "{offset}");
+    }
+}
+
 #[test]
 fn a_replica_that_reconnects_as_a_master_is_not_treated_as_a_manual_change() {
     let mut desk = Desk::new();

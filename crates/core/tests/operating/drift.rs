@@ -170,6 +170,20 @@ fn a_chain_is_undone_if_the_only_reading_before_it_came_late() {
 }
 
 #[test]
+fn a_failover_does_not_take_a_strangers_replica_that_has_no_data_yet() {
+    let mut desk = Desk::new();
+    desk.kill(2);
+    let stranger = desk.server(2);
+    (stranger.follows, stranger.history, stranger.keys) = (Some(99), "other".to_owned(), 0);
+    stranger.life += 1;
+    desk.start(2);
+    desk.pass(3_000);
+    desk.kill(1);
+    desk.pass(30_000);
+    assert_eq!(told(&desk), [(3, None)]);
+}
+
+#[test]
 fn an_address_that_another_groups_server_was_given_is_left_alone() {
     // A second group with a history of its own.
     let with_other = |desk: &mut Desk| {
