@@ -281,6 +281,11 @@ impl Lead {
         if learn_virtual_address(plan) {
             return None;
         }
+        // A requested change would leave an unknown replica below the old master.
+        let master = see.watches.current(&see.record.master).filter(|_| self.request.is_open());
+        if master.is_some_and(|master| see.lists_new_replica(master)) && self.learning.look(plan) {
+            return None;
+        }
         if self.request.look(plan) {
             if self.request.is_decided() {
                 self.failover.end_hold_and_dissent();

@@ -8,10 +8,10 @@ use std::time::Duration;
 use super::{Context, Group};
 use crate::action::Action;
 use crate::addr::Addr;
-use crate::instance::{Facts, Role};
+use crate::instance::Facts;
 use crate::knowledge::term::PeerReport;
 use crate::knowledge::{Knowledge, See};
-use crate::limits::{DENSE_INSTANCES_MAX, INSTANCES_PER_GROUP_MAX};
+use crate::limits::DENSE_INSTANCES_MAX;
 use crate::node::{Leadership, NodeId};
 use crate::record::{Phase, Revision, Saga, Status};
 use crate::time::Time;
@@ -178,19 +178,11 @@ fn needs_repair(see: &See<'_>, addr: &Addr, facts: &Facts) -> bool {
     }
     if *addr == see.record.master {
         return !see.record.confirmed
-            || lists_new_replica(see, facts)
+            || see.lists_new_replica(facts)
             || !facts.takes_writes()
             || see.is_stopped_by_fence(facts);
     }
     see.record.is_attached(addr)
         && !see.is_master_process(facts)
         && (!see.follows_recorded(addr, facts) || see.copy_state(addr).is_some())
-}
-
-fn lists_new_replica(see: &See<'_>, master: &Facts) -> bool {
-    let Role::Master { replicas } = &master.role else { return false };
-    see.record.instances.len() < INSTANCES_PER_GROUP_MAX
-        && replicas
-            .iter()
-            .any(|addr| see.record.instance_of(addr).is_none() && !see.is_foreign(addr))
 }

@@ -136,6 +136,13 @@ impl GroupEntry {
 }
 
 impl See<'_> {
+    /// Whether a master lists a replica that can join the group.
+    pub(crate) fn lists_new_replica(&self, master: &Facts) -> bool {
+        let is_new = |addr| self.record.instance_of(addr).is_none() && !self.is_foreign(addr);
+        self.record.instances.len() < INSTANCES_PER_GROUP_MAX
+            && master.replicas().iter().any(is_new)
+    }
+
     /// See [`follows_recorded`]. A master without a history may fail to list a replica. So a process that has followed it still
     /// counts after it was given an unknown address, if that has the master's port and delivers its data.
     pub(crate) fn follows_recorded(&self, addr: &Addr, facts: &Facts) -> bool {

@@ -174,3 +174,16 @@ fn a_replica_that_gets_no_link_does_not_hold_up_the_others_but_a_full_copy_does(
         assert_eq!(desk.servers[&OTHER].of, Some(REPLICA), "after {after} ms");
     }
 }
+
+/// A script that replaces servers asks for the switchover as soon as the new one has a link.
+#[test]
+fn a_replica_that_has_attached_since_the_last_check_takes_part() {
+    for (to, other) in [(4, 2), (2, 4)] {
+        let mut desk = Desk::new();
+        desk.servers.insert(4, Server { run_id: 4, ..desk.servers[&2].clone() });
+        desk.switch_over(Some(to), false);
+        desk.pass(1000);
+        assert_eq!(desk.replaced().new_master, addr(to));
+        assert_eq!(desk.server(other).of, Some(to));
+    }
+}
