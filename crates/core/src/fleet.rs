@@ -157,7 +157,7 @@ impl Fleet {
                 if let Some(name) = self.owners.of(&addr).cloned() {
                     self.merge_by_answer(&name, &addr, &outcome);
                     self.with_group(now, &name, |group, ctx| {
-                        group.probed(ctx, &addr, seq, outcome)
+                        group.probed(ctx, &addr, seq, outcome);
                     });
                 }
             }

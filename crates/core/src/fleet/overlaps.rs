@@ -34,6 +34,7 @@ impl Fleet {
         }
     }
 
+    /// Proposes what ends an overlap of this group with another one, if anything does.
     pub(super) fn settle_overlaps(&mut self, now: Time, name: &GroupName) {
         if self.record.entry(name).is_some_and(|entry| !entry.confirmed) {
             return self.merge_new(name);

@@ -123,10 +123,13 @@ impl Fleet {
 
     pub(super) fn replace(&self, now: Time, specs: &[GroupSpec]) -> Result<Vec<Change>, Refusal> {
         let none = BTreeSet::new();
+        // The configured address of a group may have gone to another one.
+        let known = specs.iter().filter(|spec| self.owners.of(&spec.master).is_some());
         let kept: BTreeSet<GroupName> = specs
             .iter()
             .flat_map(|spec| std::iter::once(&spec.master).chain(&spec.replicas))
             .filter_map(|addr| self.owner_of(addr, &none))
+            .chain(known.filter_map(|spec| spec.name.clone()))
             .collect();
         let going: BTreeSet<GroupName> = self
             .record

@@ -8,7 +8,7 @@ use super::identity::follows_recorded;
 use super::second_master::SecondMaster;
 use super::watches::Watches;
 use crate::addr::Addr;
-use crate::instance::ReplicationId;
+use crate::instance::{Facts, ReplicationId};
 use crate::owners::Owners;
 use crate::record::GroupEntry;
 use crate::time::Time;
@@ -91,6 +91,10 @@ impl Members {
         owners: &Owners,
         master_since: Time,
     ) {
+        // The master's list can be outdated, so it vouches only for a replica whose history can be compared.
+        let is_identified = |facts: &Facts| {
+            entry.is_related(facts) || facts.link_up() && facts.replication_id.is_some()
+        };
         for (addr, watch) in watches.iter() {
             let Some(member) = self.0.get_mut(addr) else { continue };
             member.followed.take_if(|followed| followed.has_restarted(watch));
@@ -98,8 +102,7 @@ impl Members {
             let since = watch.answers_since().max(master_since);
             if let Some(facts) = watch.current().filter(|facts| facts.asked_at >= since)
                 && (facts.link_up() || member.followed.is_none())
-                // The master's list can be outdated, so it vouches only for a replica whose history can be compared.
-&& (entry.is_related(facts) || facts.link_up() && facts.replication_id.is_some())
+                && is_identified(facts)
                 && follows_recorded(entry, watches, owners, addr, facts)
             {
                 let of = facts.follows().unwrap_or(&entry.master).clone();

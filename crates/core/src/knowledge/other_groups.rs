@@ -55,7 +55,9 @@ impl See<'_> {
         // A replica that still follows the address is only recognised while the group has it.
         let is_followed =
             self.watches.values().any(|it| it.current().and_then(Facts::follows) == Some(addr));
-        let is_needed = known.listed || *addr == self.record.master || is_followed;
+        // Requests give a group by its name or its master, so that must not be two different groups.
+        let is_name = self.name == GroupName::from(addr);
+        let is_needed = known.listed || *addr == self.record.master || is_followed || is_name;
         if is_needed || is_of_another_host(addr, &other.master) {
             return false;
         }

@@ -97,8 +97,8 @@ fn a_replica_that_gets_no_data_from_an_unknown_address_is_only_reported() {
 /// Starts a replica of an address that has the master's port, and is unknown to the group.
 fn start_with_unknown_master(desk: &mut Desk, port: u16, offset: u64) {
     desk.starts(port, Some(99));
-    let server = desk.server(port);
-    (server.offset, server.calls_it) = (offset, Addr::new("10.0.0.9", 1).ok());
+    desk.server(port).calls_it = Addr::new("10.0.0.9", desk.master()).ok();
+    desk.server(port).offset = offset;
     desk.pass(30_000);
 }
 

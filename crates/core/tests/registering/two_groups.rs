@@ -94,6 +94,21 @@ fn a_replica_at_an_old_address_of_another_group_can_replace_its_master() {
 }
 
 #[test]
+fn a_group_survives_its_old_configuration_and_keeps_the_address_that_is_its_name() {
+    for (group, owner) in [("a", "b"), ("10.0.0.2:1", "10.0.0.2:1")] {
+        let mut desk = servers(Flavor::Redis);
+        let configured = Request::Replace(vec![spec(group, 2, &[]), spec("b", 5, &[])]);
+        desk.ask(configured.clone());
+        desk.pass(3000);
+        desk.reuse_for_b(2);
+        desk.pass(5000);
+        assert_eq!(desk.groups_with(2), [owner]);
+        assert_eq!(desk.ask(configured), Answer::Done);
+        assert_eq!(desk.groups_with(1), [group]);
+    }
+}
+
+#[test]
 fn a_replica_that_refuses_the_login_belongs_to_the_only_master_that_lists_it() {
     let mut desk = a_and_b(Flavor::Redis);
     desk.logins.insert(ip(2), "b");
@@ -193,7 +208,7 @@ fn a_master_that_is_registered_by_two_ip_addresses_gets_one_group() {
         {
             for is_concurrent in [false, true] {
                 let mut desk = servers(flavor);
-                let both = vec![spec(first, 1, &[2]), spec(second, 9, &[3])];
+                let both = [spec(first, 1, &[2]), spec(second, 9, &[3])];
                 for specs in both.chunks(if is_concurrent { 2 } else { 1 }) {
                     desk.ask(Request::Add(specs.to_vec()));
                     desk.pass(5000);
