@@ -141,6 +141,17 @@ impl See<'_> {
         addr == socket || self.watches.get(addr).is_some_and(|watch| watch.socket() == Some(socket))
     }
 
+    /// Whether a name may have been moved to the recorded master, which has restarted and was read under only one of its names.
+    pub(crate) fn may_be_restarted_master(&self, name: &Addr) -> bool {
+        let Some((watch, master)) = self.watches.get(name).zip(self.master()) else { return false };
+        name.socket().is_none()
+            && self.record.may_follow_master(name, &self.record.master)
+            && watch.is_master()
+            && watch.last_address().is_some_and(|at| master.last_address() == Some(at))
+            && self.now
+                < watch.process_since().max(master.process_since()) + self.policy.max_down_time
+    }
+
     /// Whether the server at an address of the group is the recorded master under another address.
     pub(crate) fn is_the_master_itself(&self, addr: &Addr) -> bool {
         let master = &self.record.master;

@@ -29,6 +29,9 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     if contest.is_the_master_itself(addr) || contest.is_master_process(facts) {
         return Err("is the recorded master under another address".into());
     }
+    if contest.may_be_restarted_master(addr) {
+        return Err("may be the restarted master under another name".into());
+    }
     if let Some(member) = attached_twin(contest, addr, facts) {
         return Err(format!("is {member} under another address"));
     }
