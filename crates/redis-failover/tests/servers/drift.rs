@@ -98,7 +98,8 @@ fn an_address_that_another_groups_server_was_given_is_left_alone() {
     let kind = ServerKind::Redis;
     let mut group = Group::start(kind, 2);
     let mut other = Group::start(kind, 1);
-    let (name, other_name) = (group.master.addr(), other.master.addr());
+    // The address is the name of the group, so it goes to the other one only on request.
+    let (name, other_name) = (group.replicas[1].addr(), other.master.addr());
     let masters = format!("-masters={name},{other_name}");
     let daemon = Daemon::start(&[&masters, "-check_interval=100"]);
     daemon.wait_until_healthy(&name, &group.addrs());
