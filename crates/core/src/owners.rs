@@ -119,6 +119,11 @@ impl Owners {
         self.addrs.owner.get(addr)
     }
 
+    /// The group of an address, unless that is the group `own`.
+    pub(crate) fn other_than(&self, own: &GroupName, addr: &Addr) -> Option<&GroupName> {
+        self.of(addr).filter(|owner| *owner != own)
+    }
+
     /// The groups that have an address of this master, when there are several. They have recorded it at the same time.
     pub(crate) fn claimants_of_master<'a>(
         &'a self,

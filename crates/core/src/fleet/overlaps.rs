@@ -19,7 +19,7 @@ impl Fleet {
             return;
         };
         let (socket, facts) = (socket.as_deref().unwrap_or(addr), facts.as_deref());
-        let owner = if let Some(owner) = self.owners.of(socket).filter(|owner| *owner != name) {
+        let owner = if let Some(owner) = self.owners.other_than(name, socket) {
             self.group(owner).is_some_and(|group| !group.disowns(socket, facts)).then_some(owner)
         } else {
             let process =
@@ -73,7 +73,7 @@ impl Fleet {
         let owner = [master, group.leads_to()]
             .into_iter()
             .flatten()
-            .find_map(|addr| self.owners.of(addr).filter(|owner| *owner != name));
+            .find_map(|addr| self.owners.other_than(name, addr));
         let rival = self.owners.claimants_of_master(group.entry()).find(|other| {
             *other < name || self.record.entry(other).is_some_and(|entry| entry.confirmed)
         });

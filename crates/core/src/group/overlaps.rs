@@ -33,7 +33,7 @@ impl Group {
     }
 
     /// Whether it has a replica that neither its master nor the other group knows. Then the address of its master may only lead
-    /// to the wrong server.
+    /// to the wrong server. A run id in the record rules that out.
     pub(crate) fn has_replica_unknown_to(&self, other: &Self) -> bool {
         let (entry, master) = (self.entry(), self.knowledge.master_facts());
         entry.instances.keys().any(|addr| {
@@ -70,15 +70,14 @@ impl Group {
         addr: &Addr,
         to: &Self,
     ) -> Option<(GroupEntry, HistoryEntry)> {
-        (self.is_idle() && self.knowledge.see(ctx).has_lost_address_to(addr, to.entry())).then(
-            || {
-                let to = &to.knowledge.name;
-                let reason = format!(
-                    "{addr} was forgotten, because a replica of the group {to} has that address now"
-                );
-                self.forget(ctx.now, ctx.me, addr, reason)
-            },
-        )
+        if !self.is_idle() || !self.knowledge.see(ctx).has_lost_address_to(addr, to.entry()) {
+            return None;
+        }
+        let to = &to.knowledge.name;
+        let reason = format!(
+            "{addr} was forgotten, because a replica of the group {to} has that address now"
+        );
+        Some(self.forget(ctx.now, ctx.me, addr, reason))
     }
 
     /// Whether the server that answered at one of this group's addresses is known not to be its instance.

@@ -31,18 +31,14 @@ impl Knowledge {
 impl See<'_> {
     /// Whether an address belongs to another group.
     pub(crate) fn is_foreign(&self, addr: &Addr) -> bool {
-        self.other_owner_of(addr).is_some()
-    }
-
-    fn other_owner_of(&self, addr: &Addr) -> Option<&GroupName> {
-        self.ctx.owners.of(addr).filter(|owner| **owner != self.name)
+        self.ctx.owners.other_than(&self.name, addr).is_some()
     }
 
     /// The replicas that the master lists at addresses of other groups, with these groups.
     pub(crate) fn replicas_owned_by_others(&self) -> impl Iterator<Item = (&Addr, &GroupName)> {
         let listed =
             self.watches.current(&self.record.master).into_iter().flat_map(Facts::replicas);
-        listed.filter_map(|addr| Some((addr, self.other_owner_of(addr)?)))
+        listed.filter_map(|addr| Some((addr, self.ctx.owners.other_than(&self.name, addr)?)))
     }
 
     /// Whether the server at an address of this group is a replica of the `other` group, whose master lists it. The list alone
