@@ -25,8 +25,12 @@ impl Group {
 
     /// Whether the master of another group is this one's: it has the same address, or answers as a master to both.
     pub(crate) fn has_master_of(&self, other: &Self) -> bool {
+        // An outdated name leads to the same mark, too. Only replicas can show that.
+        let is_comparable = |facts: &Facts| {
+            facts.is_master() && (facts.has_run_id() || !facts.replicas().is_empty())
+        };
         let [ours, theirs] = [self, other].map(|group| {
-            group.knowledge.watches.serving(&group.entry().master).filter(|it| it.is_master())
+            group.knowledge.master().filter(|it| it.current().is_some_and(is_comparable))
         });
         self.entry().master == other.entry().master
             || ours.zip(theirs).is_some_and(|(a, b)| a.is_twin_of(b))

@@ -240,15 +240,15 @@ fn recorded_groups_with_one_master_say_so_until_one_is_removed() {
 #[test]
 fn no_group_is_removed_because_the_name_of_its_master_leads_to_another_one() {
     for flavor in FLAVORS {
-        for (outdated, number) in [("a", 5), ("x", 1)] {
+        for (outdated, number, replicas) in [("a", 5, 1), ("x", 1, 1), ("a", 5, 0)] {
             let mut desk = Desk::new(&[]);
             desk.flavor = flavor;
-            desk.add_group("a", 1, &[("b", 2)]);
-            desk.add_group("x", 5, &[("y", 6)]);
+            desk.add_group("a", 1, &[("b", 2)][..replicas]);
+            desk.add_group("x", 5, &[("y", 6)][..replicas]);
             desk.commanded = Some(Vec::new());
             desk.sockets.insert(on_host(outdated), ip(number));
             desk.pass(5000);
-            assert_eq!(desk.groups().len(), 2, "{flavor:?} {outdated}");
+            assert_eq!(desk.groups().len(), 2, "{flavor:?} {outdated} {replicas}");
         }
     }
 }
