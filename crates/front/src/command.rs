@@ -123,15 +123,19 @@ pub(crate) fn classify_name(name: &[u8]) -> NameClass {
         | b"ZCARD" | b"ZCOUNT" | b"ZLEXCOUNT" | b"ZRANDMEMBER" | b"ZSCAN" | b"ZINTER"
         | b"ZINTERCARD" | b"ZUNION" | b"ZDIFF" => CommandClass::Read,
         b"XRANGE" | b"XREVRANGE" | b"XLEN" | b"XPENDING" | b"XINFO" => CommandClass::Read,
+        b"ARCOUNT" | b"ARGET" | b"ARGETRANGE" | b"ARGREP" | b"ARINFO" | b"ARLASTITEMS"
+        | b"ARLEN" | b"ARMGET" | b"ARNEXT" | b"AROP" | b"ARSCAN" => CommandClass::Read,
+        b"VSIM" | b"VINFO" | b"VGETATTR" | b"VCARD" | b"VEMB" | b"VDIM" | b"VLINKS" | b"VRANGE"
+        | b"VISMEMBER" | b"VRANDMEMBER" => CommandClass::Read,
         b"GEOPOS"
         | b"GEODIST"
         | b"GEOHASH"
         | b"GEOSEARCH"
         | b"GEORADIUS_RO"
         | b"GEORADIUSBYMEMBER_RO" => CommandClass::Read,
-        b"SCAN" | b"KEYS" | b"DBSIZE" | b"PFCOUNT" | b"RANDOMKEY" | b"EXPIRETIME"
-        | b"PEXPIRETIME" | b"TOUCH" | b"DUMP" | b"OBJECT" | b"SORT_RO" | b"EVAL_RO"
-        | b"EVALSHA_RO" | b"FCALL_RO" => CommandClass::Read,
+        b"SCAN" | b"CLUSTERSCAN" | b"KEYS" | b"DBSIZE" | b"PFCOUNT" | b"RANDOMKEY"
+        | b"EXPIRETIME" | b"PEXPIRETIME" | b"TOUCH" | b"DUMP" | b"OBJECT" | b"SORT_RO"
+        | b"EVAL_RO" | b"EVALSHA_RO" | b"FCALL_RO" => CommandClass::Read,
         b"PING" | b"ECHO" | b"TIME" | b"INFO" | b"ROLE" | b"COMMAND" | b"LASTSAVE" | b"MEMORY"
         | b"SLOWLOG" | b"LATENCY" | b"LOLWUT" | b"PUBSUB" => CommandClass::Read,
         b"BLPOP" | b"BRPOP" | b"BRPOPLPUSH" | b"BLMOVE" | b"BLMPOP" | b"BZPOPMIN" | b"BZPOPMAX"
@@ -153,8 +157,24 @@ pub(crate) fn classify_name(name: &[u8]) -> NameClass {
         }
         b"MONITOR" => CommandClass::Untraceable,
         b"CLIENT" | b"CONFIG" | b"XREAD" | b"XREADGROUP" => return NameClass::DependsOnArguments,
+        other if is_module_read(other) => CommandClass::Read,
         _ => CommandClass::Write,
     })
+}
+
+/// Whether a name in capitals is a read of the modules that come with Redis 8, or of Valkey's versions of them.
+fn is_module_read(name: &[u8]) -> bool {
+    let Some(dot) = name.iter().position(|byte| *byte == b'.') else { return false };
+    let reads = match &name[..dot] {
+        b"JSON" => "GET MGET TYPE STRLEN ARRINDEX ARRLEN OBJKEYS OBJLEN RESP",
+        // A repeated `FT.CURSOR` would skip results.
+        b"FT" => "SEARCH AGGREGATE HYBRID INFO EXPLAIN SPELLCHECK SUGGET SUGLEN TAGVALS _LIST",
+        b"TS" => "GET MGET RANGE REVRANGE MRANGE MREVRANGE QUERYINDEX INFO",
+        b"BF" | b"CF" | b"CMS" | b"TOPK" => "EXISTS MEXISTS CARD COUNT QUERY LIST INFO",
+        b"TDIGEST" => "MIN MAX QUANTILE CDF RANK REVRANK BYRANK BYREVRANK TRIMMED_MEAN INFO",
+        _ => return false,
+    };
+    reads.split(' ').any(|read| read.as_bytes() == &name[dot + 1..])
 }
 
 /// Whether the first word of a line shows that the client speaks HTTP. A web page can make a browser send commands in the body
@@ -198,9 +218,10 @@ pub(crate) fn classify(words: &[&[u8]]) -> CommandClass {
         }
         NameClass::DependsOnArguments => {
             match arguments.first().map(|word| word.to_ascii_uppercase()).as_deref() {
-                Some(b"SETNAME" | b"SETINFO" | b"NO-EVICT" | b"NO-TOUCH" | b"CAPA") => {
-                    CommandClass::Setting
-                }
+                Some(
+                    b"SETNAME" | b"SETINFO" | b"NO-EVICT" | b"NO-TOUCH" | b"CAPA"
+                    | b"IMPORT-SOURCE",
+                ) => CommandClass::Setting,
                 // Another connection receives the invalidations, and its client ID is valid only on this server.
                 Some(b"TRACKING") if has("REDIRECT") => CommandClass::Untraceable,
                 Some(b"TRACKING") => CommandClass::Setting,
@@ -228,7 +249,12 @@ mod tests {
             ("SET a 1", CommandClass::Write),
             ("EVAL x 0", CommandClass::Script),
             ("PUBLISH a 1", CommandClass::Script),
-            ("JSON.GET a", CommandClass::Write),
+            ("json.get a", CommandClass::Read),
+            ("TDIGEST.TRIMMED_MEAN a 0 1", CommandClass::Read),
+            ("VSIM a ELE b", CommandClass::Read),
+            ("JSON.SET a $ 1", CommandClass::Write),
+            ("FT.CURSOR READ a 1", CommandClass::Write),
+            ("OTHER.GET a", CommandClass::Write),
             ("A.COMMAND.WITH.A.VERY.LONG.NAME", CommandClass::Write),
             ("", CommandClass::Write),
         ] {
@@ -250,6 +276,7 @@ mod tests {
             ("CONFIG GET a", CommandClass::Read),
             ("CONFIG SET a 1", CommandClass::Write),
             ("CLIENT SETNAME a", CommandClass::Setting),
+            ("CLIENT IMPORT-SOURCE ON", CommandClass::Setting),
             ("client id", CommandClass::Read),
             ("CLIENT REPLY ON", CommandClass::Read),
             ("CLIENT REPLY SKIP", CommandClass::Untraceable),

@@ -46,6 +46,20 @@ async fn without_a_replica_the_master_serves_reads_and_writes_are_refused() {
 }
 
 #[tokio::test]
+async fn the_front_knows_every_read_of_the_server() {
+    let rig = Rig::start(Settings { role: Role::PreferReplica, ..Settings::default() }).await;
+    let mut direct = rig.master.client().await;
+    direct.send("ACL CAT read").await;
+    let count: usize = direct.line().await[1..].parse().unwrap();
+    assert!(count > 50);
+    for _ in 0..count {
+        let (_length, name) = (direct.line().await, direct.line().await);
+        let reply = rig.client().await.ask(&name.replace('|', " ")).await;
+        assert!(!reply.starts_with("-READONLY"), "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_refused_write_aborts_its_transaction() {
     let rig = Rig::start(Settings { role: Role::PreferReplica, ..Settings::default() }).await;
     let mut client = rig.client().await;
