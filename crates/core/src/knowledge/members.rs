@@ -91,9 +91,11 @@ impl Members {
         owners: &Owners,
         master_since: Time,
     ) {
-        // The master's list can be outdated, so it vouches only for a replica whose history can be compared.
+        // The master's list can be outdated, so it vouches only for a replica whose history can be compared. Before the first
+        // link, that history is only the one of a dump.
         let is_identified = |facts: &Facts| {
-            entry.is_related(facts) || facts.link_up() && facts.replication_id.is_some()
+            entry.is_related(facts) && (facts.was_linked() || entry.follows_master(facts))
+                || facts.link_up() && facts.replication_id.is_some()
         };
         for (addr, watch) in watches.iter() {
             let Some(member) = self.0.get_mut(addr) else { continue };

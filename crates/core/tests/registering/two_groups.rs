@@ -172,15 +172,22 @@ fn a_replica_of_another_group_at_the_address_of_the_master_is_not_made_a_master(
 }
 
 #[test]
-fn an_outdated_list_does_not_vouch_for_a_stranger_that_waits_for_its_first_copy() {
-    let mut desk = a_and_b(Flavor::Redis);
-    desk.stop(&[2]);
-    desk.start("new", 2, Role::Replica { master: ip(7), link: Link::Down { since_secs: None } });
-    desk.histories.insert(ip(2), "not monitored");
-    desk.pass(5000);
-    desk.servers.insert(ip(2), following(7));
-    desk.pass(60_000);
-    desk.assert_says("a", "ReplicaOfWrongMaster", "may be a different server");
+fn neither_an_outdated_list_nor_a_dump_vouches_for_a_stranger_that_waits_for_its_first_copy() {
+    for history in ["its own", "h"] {
+        let mut desk = a_and_b(Flavor::Redis);
+        desk.stop(&[2]);
+        desk.start(
+            "new",
+            2,
+            Role::Replica { master: ip(7), link: Link::Down { since_secs: None } },
+        );
+        desk.histories.insert(ip(2), history);
+        desk.pass(5000);
+        desk.servers.insert(ip(2), following(7));
+        desk.histories.insert(ip(2), "not monitored");
+        desk.pass(60_000);
+        desk.assert_says("a", "ReplicaOfWrongMaster", "may be a different server");
+    }
 }
 
 #[test]
