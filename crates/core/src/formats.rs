@@ -1,50 +1,42 @@
 //! Which server can read a full copy of which other one.
 //!
-//! A copy is a dump file (RDB) with a format version. A server refuses a version that it does not know, but has already
-//! deleted its data by then. Valkey and Redis diverged after version 11: Valkey refuses the later Redis versions, and writes
-//! 11 for a replica that knows no newer Valkey version.
+//! A copy is a dump file (RDB). A server refuses a format that it does not know, and most have deleted their data by then.
+//! Valkey refuses the formats that Redis has added since they diverged, and sends the common one to a replica that needs it.
 
 use crate::flavor::Flavor;
 use crate::instance::Facts;
 
+/// The first two numbers of a version. A format is known by the release of Redis that introduced it.
+type Release = (u16, u16);
+
 /// The last format that Redis and Valkey have in common.
-const COMMON: u16 = 11;
+const COMMON: Release = (7, 2);
 
-/// The formats of Redis, with the first release that writes each. A newer release than all of these writes the last one, or a
-/// newer one.
-const OF_REDIS: [((u16, u16), u16); 8] = [
-    ((2, 6), 6),
-    ((3, 2), 7),
-    ((4, 0), 8),
-    ((5, 0), 9),
-    ((7, 0), 10),
-    ((7, 2), COMMON),
-    ((7, 4), 12),
-    ((8, 6), 13),
-];
+/// The formats that several releases may share.
+const EARLY: [Release; 7] = [(2, 6), (3, 2), (4, 0), (5, 0), (7, 0), COMMON, (7, 4)];
 
-/// Whether `reader` would certainly refuse a full copy of `of`. False if either format is unknown.
+/// Redis 8.6, 8.8 and 8.10 each have a format of their own. That is assumed of later releases too, because the opposite
+/// mistake empties a server.
+const OWN_FORMAT_SINCE: Release = (8, 6);
+
+/// Whether `reader` would refuse a full copy of `of`. False if either version is unknown.
 pub(crate) fn refuses_copy(reader: &Facts, of: &Facts) -> bool {
     format_of(reader).is_some_and(|known| format_of(of) > Some(known))
 }
 
-/// The format in which a server exchanges copies with any other, if that is known.
-fn format_of(server: &Facts) -> Option<u16> {
+/// The format in which a server exchanges copies with any other, which is the newest that it reads.
+fn format_of(server: &Facts) -> Option<Release> {
     match server.flavor {
-        Flavor::Redis => of_redis(&server.version),
+        Flavor::Redis => match release(&server.version)? {
+            own if own >= OWN_FORMAT_SINCE => Some(own),
+            early => EARLY.into_iter().rfind(|format| early >= *format),
+        },
         Flavor::Valkey => Some(COMMON),
         Flavor::Ledisdb => None,
     }
 }
 
-/// The format that a release of Redis writes, which is the newest that it reads.
-fn of_redis(version: &str) -> Option<u16> {
-    let release = release(version)?;
-    OF_REDIS.iter().rev().find(|(first, _)| release >= *first).map(|(_, format)| *format)
-}
-
-/// The first two numbers of a version.
-fn release(version: &str) -> Option<(u16, u16)> {
+fn release(version: &str) -> Option<Release> {
     let mut numbers = version.split('.').map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
@@ -73,10 +65,11 @@ mod tests {
             ((Valkey, "9.0.0"), (Redis, "7.4.0"), true),
             ((Redis, "8.0.0"), (Redis, "7.4.0"), false),
             ((Redis, "8.4.0"), (Redis, "8.6.0"), true),
-            // The only assumption about future versions is that they still read all older formats.
-            ((Redis, "7.4.0"), (Redis, "99.0"), true),
-            ((Redis, "8.6.0"), (Redis, "99.0"), false),
-            ((Redis, "99.0"), (Redis, "99.2"), false),
+            ((Redis, "8.6.2"), (Redis, "8.8.0"), true),
+            ((Redis, "8.8.0"), (Redis, "8.8.1"), false),
+            ((Redis, "8.8.0"), (Redis, "8.10.0"), true),
+            ((Redis, "99.0"), (Redis, "99.2"), true),
+            ((Redis, "99.2"), (Redis, "99.0"), false),
             ((Redis, "7.0.15"), (Redis, "unknown"), false),
             ((Ledisdb, "0.5"), (Ledisdb, "0.6"), false),
         ] {
