@@ -6,7 +6,7 @@ use failover_sim::{DriverMistake, Naming, cores, scenario};
 
 pub(crate) const USAGE: &str = "\
 usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--cut-leader] [--names HOW]
-                    [--role-name] [--mutation NAME] [--shrink]
+                    [--role-name] [--flushdb] [--mutation NAME] [--shrink]
        failover-sim --seeds N [--from N] [--jobs N] [--digests], and the flags of --seed
        failover-sim --scenario FILE [--shrink]
        failover-sim --journal FILE
@@ -24,6 +24,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--c
   --cut-leader     the leader of several nodes is cut off from a server most of the time
   --names HOW      servers restart at other addresses, and their names are announced or listed
   --role-name      the group is registered by a name that a script moves to each new master; addresses stay
+  --flushdb        replicas delete their data when a full copy begins, as Redis 8 can
   --mutation NAME  make this mistake on purpose
   --digests        print one number for each seed: equal numbers of two builds mean equal decisions
   --shrink         print what fails as a scenario file with as little in it as possible
@@ -41,6 +42,7 @@ pub(crate) struct SimOptions {
     pub(crate) late_commits: bool,
     pub(crate) cut_leader: bool,
     pub(crate) role_name: bool,
+    pub(crate) flushdb: bool,
     pub(crate) names: Option<Naming>,
 }
 
@@ -66,41 +68,30 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
     let (mut seed, mut seeds, mut from, mut minutes, mut jobs) = (None, None, None, None, None);
     let (mut scenario, mut journal, mut mistake, mut flavor) = (None, None, None, None);
     let (mut list, mut help, mut shrink, mut digests) = (false, false, false, false);
-    let (mut late_commits, mut cut_leader, mut role_name, mut names) = (false, false, false, None);
+    let (mut late_commits, mut cut_leader, mut role_name, mut flushdb) =
+        (false, false, false, false);
+    let mut names = None;
     while let Some(arg) = args.next() {
         let (flag, value) = match arg.split_once('=') {
             Some((flag, value)) => (flag.to_owned(), Some(value.to_owned())),
             None => (arg, None),
         };
+        let switch = match flag.as_str() {
+            "--help" | "-h" => Some(&mut help),
+            "--list" => Some(&mut list),
+            "--shrink" => Some(&mut shrink),
+            "--digests" => Some(&mut digests),
+            "--cut-leader" => Some(&mut cut_leader),
+            "--role-name" => Some(&mut role_name),
+            "--late-commits" => Some(&mut late_commits),
+            "--flushdb" => Some(&mut flushdb),
+            _ => None,
+        };
+        if let Some(switch) = switch {
+            *switch = true;
+            continue;
+        }
         let place = match flag.as_str() {
-            "--help" | "-h" => {
-                help = true;
-                continue;
-            }
-            "--list" => {
-                list = true;
-                continue;
-            }
-            "--shrink" => {
-                shrink = true;
-                continue;
-            }
-            "--digests" => {
-                digests = true;
-                continue;
-            }
-            "--cut-leader" => {
-                cut_leader = true;
-                continue;
-            }
-            "--role-name" => {
-                role_name = true;
-                continue;
-            }
-            "--late-commits" => {
-                late_commits = true;
-                continue;
-            }
             "--scenario" | "--journal" | "--mutation" | "--flavor" | "--names" => {
                 let value =
                     value.or_else(|| args.next()).ok_or_else(|| format!("{flag} needs a value"))?;
@@ -136,10 +127,11 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
         || late_commits
         || cut_leader
         || role_name
+        || flushdb
         || names.is_some();
     if has_seed_flags && (scenario.is_some() || journal.is_some()) {
         return Err(
-            "--minutes, --flavor, --late-commits, --cut-leader, --names, --role-name and --mutation need --seed or --seeds".to_owned()
+            "--minutes, --flavor, --late-commits, --cut-leader, --names, --role-name, --flushdb and --mutation need --seed or --seeds".to_owned()
         );
     }
     if names == Some(Naming::Announced) && flavor == Some(Flavor::Ledisdb) {
@@ -185,6 +177,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
         late_commits,
         cut_leader,
         role_name,
+        flushdb,
         names,
     })
 }

@@ -83,6 +83,8 @@ pub struct Options {
     pub draw: bool,
     /// Whether the servers cannot save their role, and restart in their initial one, as in containers.
     pub read_only_config: bool,
+    /// Whether the servers are Redis 8 with `repl-diskless-load flushdb`, unless they are LedisDB.
+    pub flushdb: bool,
     /// Whether the broker often reports the outcome of a proposal as unknown, and commits it up to 300 ms later.
     pub late_commits: bool,
     /// Whether the leader of several nodes is cut off from a server most of the time.
@@ -126,6 +128,7 @@ impl Default for Options {
             flavor: None,
             draw: true,
             read_only_config: false,
+            flushdb: false,
             late_commits: false,
             cut_leader: false,
             role_name: false,

@@ -93,8 +93,16 @@ fn options(args: &SimOptions) -> Options {
         None => (None, None),
     };
     let faults_for = Duration::from_secs(args.minutes * 60);
-    let SimOptions { flavor, digests: digest, late_commits, cut_leader, role_name, names, .. } =
-        *args;
+    let SimOptions {
+        flavor,
+        digests: digest,
+        late_commits,
+        cut_leader,
+        role_name,
+        flushdb,
+        names,
+        ..
+    } = *args;
     Options {
         faults_for,
         mutation,
@@ -104,6 +112,7 @@ fn options(args: &SimOptions) -> Options {
         late_commits,
         cut_leader,
         role_name,
+        flushdb,
         names,
         ..Options::default()
     }
@@ -136,10 +145,8 @@ fn run_scenario(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -
     for line in &outcome.journal {
         say(line);
     }
-    let Scenario { faults_for, mutation, late_commits, names, .. } = *scenario;
-    let options = Options { faults_for, mutation, late_commits, names, ..Options::default() };
     let differs = !scenario.trace.is_empty() && scenario.trace != outcome.trace;
-    let code = report(&[outcome], &options, shrink, say);
+    let code = report(&[outcome], &scenario.options(), shrink, say);
     if differs {
         say("FAILED the trace differs from the one in the file");
         return ExitCode::from(3);

@@ -104,6 +104,10 @@ pub struct Settings {
     /// How many writes fit into the memory of a master (`maxmemory`); 0 is no limit. `None`: the server does not report its
     /// memory.
     pub writes_max: Option<usize>,
+    /// Whether an append-only file restores the offset, as in Redis 8.
+    pub log_keeps_offset: bool,
+    /// Whether a replica deletes its data when a full copy begins (`repl-diskless-load flushdb`).
+    pub flushes_before_copy: bool,
 }
 
 impl Default for Settings {
@@ -116,6 +120,8 @@ impl Default for Settings {
             min_replicas: MinReplicas { to_write: 0, max_lag_secs: 10 },
             rewrites: true,
             writes_max: None,
+            log_keeps_offset: false,
+            flushes_before_copy: false,
         }
     }
 }

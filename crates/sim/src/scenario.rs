@@ -36,6 +36,8 @@ pub struct Scenario {
     pub flavor: Flavor,
     /// See [`Options::late_commits`].
     pub late_commits: bool,
+    /// See [`Options::flushdb`].
+    pub flushdb: bool,
     /// See [`Options::names`].
     pub names: Option<Naming>,
     /// See [`Options::role_name`].
@@ -57,6 +59,7 @@ impl Scenario {
             faults_for: options.faults_for,
             flavor: outcome.flavor,
             late_commits: options.late_commits,
+            flushdb: options.flushdb,
             names: options.names,
             role_name: options.role_name,
             mutation: options.mutation,
@@ -67,18 +70,21 @@ impl Scenario {
 
     /// Runs the scenario.
     pub fn run(&self, journal: bool) -> Outcome {
-        let options = Options {
+        run(self.seed, &Options { journal, deeds: Some(self.deeds.clone()), ..self.options() })
+    }
+
+    /// The options of its run, without the deeds.
+    pub fn options(&self) -> Options {
+        Options {
             faults_for: self.faults_for,
-            journal,
             flavor: Some(self.flavor),
             late_commits: self.late_commits,
+            flushdb: self.flushdb,
             names: self.names,
             role_name: self.role_name,
             mutation: self.mutation,
-            deeds: Some(self.deeds.clone()),
             ..Options::default()
-        };
-        run(self.seed, &options)
+        }
     }
 
     /// Reads a file.
@@ -92,6 +98,7 @@ impl Scenario {
             faults_for: Duration::ZERO,
             flavor: Flavor::Redis,
             late_commits: false,
+            flushdb: false,
             names: None,
             role_name: false,
             mutation: None,
@@ -122,6 +129,7 @@ impl Scenario {
                         flavor(rest).ok_or_else(|| wrong("names an unknown flavor"))?;
                 }
                 "late-commits" => scenario.late_commits = true,
+                "flushdb" => scenario.flushdb = true,
                 "role-name" => scenario.role_name = true,
                 "names" => {
                     scenario.names = Some(
@@ -161,6 +169,9 @@ impl Scenario {
         }
         if self.late_commits {
             text += "late-commits\n";
+        }
+        if self.flushdb {
+            text += "flushdb\n";
         }
         if self.role_name {
             text += "role-name\n";
@@ -253,6 +264,7 @@ mod tests {
             faults_for: Duration::from_secs(60),
             flavor: Flavor::Ledisdb,
             late_commits: true,
+            flushdb: true,
             names: Some(Naming::Listed),
             mutation: Some(Mutation::Hasty),
             deeds: vec![

@@ -176,6 +176,9 @@ impl BestPromoted {
         if self.is_forbidden(entry, candidate) {
             return Err(format!("{candidate} was elected, but a rule forbids it"));
         }
+        if truth.servers[chosen].is_flushed_for_copy() {
+            return Ok(());
+        }
         let since = truth.now.since(truth.servers[chosen].state_since());
         // If every path to the server has been cut since it returned, no node can know that it returned.
         let unheard = truth.servers[chosen].running() == ProcessState::Up
@@ -210,7 +213,11 @@ impl BestPromoted {
         // A process that started between the last reading and the election refuses the command.
         let is_elected = self.elected == Some((chosen, server.life()))
             && saga.target_run_id.as_ref().is_none_or(|id| *id == server.run_id_text());
-        if !is_first || !is_elected || saga.history.kind != Kind::Failover {
+        if !is_first
+            || !is_elected
+            || server.is_flushed_for_copy()
+            || saga.history.kind != Kind::Failover
+        {
             return Ok(());
         }
         self.check_most_advanced(chosen, &saga.attempts, Moment::Promotion, truth)

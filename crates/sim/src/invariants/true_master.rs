@@ -92,7 +92,7 @@ impl TrueMaster {
         let sent = failed
             && std::mem::take(&mut self.sent).into_iter().any(|(server, life, sent_at)| {
                 let server = &truth.servers[server];
-                let deaf = server.probe_fault().is_some();
+                let deaf = server.probe_fault().is_some() || server.is_flushed_for_copy();
                 // A new link shows that the master came back, and that the command changed nothing.
                 let is_fed_again = Some(server.role()) == truth.recorded.map(ModelRole::Replica)
                     && server.is_link_up()

@@ -46,7 +46,7 @@ impl Server {
                     self.settings.min_replicas = *set;
                     self.count_good_replicas(now);
                 }
-                if self.loading {
+                if self.is_loading() {
                     return Err(LOADING);
                 }
                 if self.role != ModelRole::Master {
@@ -105,7 +105,7 @@ impl Server {
             return;
         }
         match command {
-            Command::Promote { .. } if self.role != ModelRole::Master && !self.loading => {
+            Command::Promote { .. } if self.role != ModelRole::Master && !self.is_loading() => {
                 self.promote(now, fresh_id, out);
             }
             Command::Follow { master, .. } => {
@@ -130,7 +130,7 @@ impl Server {
         run_id: Option<&str>,
         out: &mut Vec<Effect>,
     ) -> Result<(), &'static str> {
-        if self.loading {
+        if self.is_loading() {
             return Err(LOADING);
         }
         let by_name = master.socket().is_none();

@@ -114,7 +114,9 @@ impl Server {
         self.run_id = id;
         self.replid = id;
         self.replid2 = None;
-        self.offset = 0;
+        if disk != Disk::Log || !self.settings.log_keeps_offset {
+            self.offset = 0;
+        }
         self.backlog = None;
         self.backlog_from = 0;
         self.synced = false;

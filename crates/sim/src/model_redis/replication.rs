@@ -123,7 +123,15 @@ impl Server {
                 }
                 self.set_link_up(now);
             }
-            Message::FullSync { .. } => self.link = MasterLink::Syncing { since: now },
+            Message::FullSync { .. } => {
+                self.link = MasterLink::Syncing { since: now };
+                if self.settings.flushes_before_copy {
+                    // It keeps reporting the history and the offset of these data.
+                    self.data.clear();
+                    (self.backlog, self.can_resume) = (None, false);
+                    self.drop_replicas(now, out);
+                }
+            }
             Message::Snapshot { replid, offset, data, .. } => {
                 self.replid = replid;
                 self.replid2 = None;

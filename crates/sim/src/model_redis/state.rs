@@ -79,7 +79,7 @@ impl Server {
     /// Whether the server answers every client promptly.
     pub fn is_serving(&self) -> bool {
         let answers = self.running == ProcessState::Up && self.probe_fault.is_none();
-        answers && !self.loading && !self.refusing && !self.slow
+        answers && !self.is_loading() && !self.refusing && !self.slow
     }
 
     /// When the priority last changed.
@@ -92,9 +92,14 @@ impl Server {
         self.good_replicas
     }
 
-    /// Whether the server is loading its data from disk.
+    /// Whether the server is loading its data from disk, or a full copy in their place.
     pub fn is_loading(&self) -> bool {
-        self.loading
+        self.loading || self.is_flushed_for_copy()
+    }
+
+    /// Whether it has deleted its data for the copy that it receives. It refuses a promotion until that ends.
+    pub(crate) fn is_flushed_for_copy(&self) -> bool {
+        self.settings.flushes_before_copy && self.is_syncing()
     }
 
     /// Whether it accepts no new connections although it runs.
@@ -200,7 +205,7 @@ impl Server {
     pub(crate) fn health(&self) -> Health {
         if self.misconfigured {
             Health::Misconfigured("the server answered \"MISCONF\"".to_owned())
-        } else if self.loading {
+        } else if self.is_loading() {
             Health::Loading
         } else {
             Health::Fine

@@ -150,7 +150,15 @@ fn start_servers(rng: &mut Rng, options: &Options, flavor: Flavor, started: Time
         _ => Settings::default().backlog_bytes_max,
     };
     let rewrites = !options.read_only_config;
-    let settings = Settings { flavor, backlog_bytes_max, rewrites, ..Settings::default() };
+    let flushdb = options.flushdb && flavor == Flavor::Redis;
+    let settings = Settings {
+        flavor,
+        backlog_bytes_max,
+        rewrites,
+        log_keeps_offset: flushdb,
+        flushes_before_copy: flushdb,
+        ..Settings::default()
+    };
     let mut servers: Vec<Server> = (0..SERVERS)
         .map(|index| {
             let id = rng.u64(..);
