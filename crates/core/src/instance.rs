@@ -159,6 +159,11 @@ pub enum Link {
 }
 
 impl Facts {
+    /// Its flavor and version, for sentences.
+    pub(crate) fn describe_version(&self) -> String {
+        format!("{} {}", self.flavor.title(), self.version)
+    }
+
     /// Whether it answers as a master.
     pub fn is_master(&self) -> bool {
         matches!(self.role, Role::Master { .. })
@@ -235,6 +240,14 @@ impl Facts {
     pub fn reads_copy(&self) -> bool {
         let copies = self.is_syncing();
         copies && self.offset == 0 && self.flavor.manners().dies_copying
+    }
+
+    /// Whether it is a replica that may have deleted its data for a full copy, and then failed to load that. It still reports
+    /// their history and offset, but no backlog. Only a key count is proof: Redis 6 drops the backlog before the data.
+    pub(crate) fn may_have_failed_to_load(&self) -> bool {
+        matches!(self.role, Role::Replica { link: Link::Down { .. }, .. })
+            && self.replication_id.is_some()
+            && self.backlog_from.is_none()
     }
 
     /// Whether it is a replica that had a link since it was started, and has the data received over that link.

@@ -123,7 +123,8 @@ impl Group {
             how: watch.how(),
             age_ms: whole_millis(ctx.now.since(watch.last_reply().unwrap_or(watch.since()))),
             facts: watch.current().map(|facts| {
-                let keys = facts.keys.or(watch.keys_since(restarted_at.max(watch.answers_since())));
+                let since = restarted_at.max(watch.answers_since());
+                let keys = facts.keys.or(watch.keys_now().and(watch.keys_since(since)));
                 (Box::new(Facts { keys, ..facts.clone() }), micros(ctx.now.since(facts.asked_at)))
             }),
         };

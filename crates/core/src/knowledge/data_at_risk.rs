@@ -80,22 +80,26 @@ impl See<'_> {
         is_second && self.cannot_copy(addr)
     }
 
+    /// Says so if the version of an instance cannot read a full copy of the recorded master.
+    pub(super) fn describe_old_version(&self, addr: &Addr) -> Option<String> {
+        let (facts, master) = (self.watches.facts(addr)?, self.master_facts()?);
+        refuses_copy(facts, master).then(|| {
+            let (old, new) = (facts.describe_version(), master.describe_version());
+            format!("{addr} ({old}) cannot read a full copy of {} ({new})", self.record.master)
+        })
+    }
+
     fn describe_unreadable(&self, addr: &Addr) -> Option<String> {
-        let version = |facts: &Facts| format!("{} {}", facts.flavor.title(), facts.version);
-        let facts = self.watches.facts(addr)?;
-        let writes = match (self.is_stranded(addr), facts.fence) {
+        let writes = match (self.is_stranded(addr), self.watches.facts(addr)?.fence) {
             (true, Some(_)) => " and its writes are stopped (min-replicas-to-write)",
             (true, None) => {
                 " and it still accepts writes, because min-replicas-to-write cannot be set"
             }
             (false, _) => "",
         };
+        let why = self.describe_old_version(addr)?;
         Some(format!(
-            "{addr} ({}) cannot read a full copy of {} ({}), and would delete its own data first: it is not told to \
-             follow{writes}; upgrade it",
-            version(facts),
-            self.record.master,
-            version(self.master_facts()?)
+            "{why}, and would delete its own data first: it is not told to follow{writes}; upgrade it"
         ))
     }
 

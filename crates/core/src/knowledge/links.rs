@@ -121,6 +121,12 @@ impl See<'_> {
         self.others().rev().find_map(|(addr, watch)| {
             let facts = watch.current()?;
             let Role::Replica { link, .. } = &facts.role else { return None };
+            // It begins one copy after the other, so its link is never down for long.
+            if (facts.is_syncing() || facts.may_have_failed_to_load() || self.is_link_broken(watch))
+                && let Some(why) = self.describe_old_version(addr)
+            {
+                return Some(format!("{why}: upgrade it"));
+            }
             let is_linked = self.is_linked_since(facts, watch.standing_since());
             let flickers = !tells_time && was_broken && !is_linked && !facts.is_syncing();
             (flickers || self.is_link_broken(watch)).then(|| match link {

@@ -3,7 +3,7 @@
 //!
 //! Replicas reconnect to their master by themselves and copy what it has: within a second of its start, or six, they are as
 //! empty as it is. An instance that still has the data is promoted before that. Offsets alone prove nothing here: a master
-//! that loaded an append-only file has all its data, a new history, and counts from zero.
+//! that loaded an append-only file has all its data and a new history, and may count from zero.
 
 use std::cmp::Reverse;
 use std::time::Duration;

@@ -97,7 +97,10 @@ impl KeyCounts {
         is_loading: bool,
         is_flushed: bool,
     ) -> bool {
-        let replaced = before.filter(|before| facts.is_other_data(before));
+        let replaced = before.filter(|before| {
+            let had_data = before.backlog_from.is_some() || before.is_syncing();
+            facts.is_other_data(before) || had_data && facts.may_have_failed_to_load()
+        });
         if let Some(before) = replaced {
             self.most = 0;
             // A master that begins a new history for its first replica keeps its data.

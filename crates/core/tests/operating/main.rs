@@ -7,6 +7,7 @@ mod deposed;
 mod desk;
 mod drift;
 mod emptied;
+mod failed_copies;
 mod hooks;
 mod identity;
 mod key_counts;

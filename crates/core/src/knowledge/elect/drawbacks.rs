@@ -48,7 +48,7 @@ pub(crate) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (boo
 /// All drawbacks of an instance.
 pub(crate) fn drawbacks(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Vec<Drawback> {
     let by: Vec<Addr> = cannot_read(contest, addr, facts).cloned().collect();
-    let version = format!("{} {}", facts.flavor.title(), facts.version);
+    let version = facts.describe_version();
     let unreadable = (!by.is_empty()).then_some(Drawback::Unreadable { by, version });
     too_small(contest, facts).into_iter().chain(unreadable).collect()
 }

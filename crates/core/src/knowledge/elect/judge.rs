@@ -49,6 +49,7 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     }
     // Check the link first: while it copies its master's data, a replica reports a self-generated replication id.
     judge_link(contest, addr, facts)?;
+    judge_failed_load(contest, addr, facts)?;
     if !contest.is_parted(addr, facts) && !is_being_promoted(contest, addr, facts) {
         judge_history(contest, facts).map_err(|why| match is_emptied(contest, addr) {
             true => format!("{why}, and far less data than another replica"),
@@ -313,6 +314,27 @@ fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), S
         return Err(format!("{what} {secs} s ago, {why}"));
     }
     Ok(())
+}
+
+/// A replica that may have failed to load a full copy needs a key count from afterwards, if it gives any.
+fn judge_failed_load(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
+    if !facts.may_have_failed_to_load()
+        || contest.watches.keys_now(&contest.record.master) == Some(0)
+    {
+        return Ok(());
+    }
+    let counted = contest.watches.get(addr).filter(|watch| watch.keys_counted_at().is_some());
+    // The facts may be from another node.
+    let current = counted.filter(|watch| watch.current().is_some());
+    match facts.keys.or_else(|| current?.keys_now()) {
+        Some(0) => {
+            Err("is empty: it has deleted its data for a full copy, and did not load that".into())
+        }
+        None if counted.is_some() => {
+            Err("has not reported its keys since a full copy failed".into())
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// When the recorded master took over from this process. Until its first link, a demoted master reports the same as a server

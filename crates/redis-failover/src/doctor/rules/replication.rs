@@ -192,15 +192,14 @@ pub(super) fn min_replicas(case: &Case<'_>) -> Vec<Finding> {
 
 pub(super) fn flush_before_load(case: &Case<'_>) -> Vec<Finding> {
     case.each(|addr, answers| {
-        if !answers.is(Parameter::DisklessLoad, "flush-before-load") {
-            return None;
-        }
+        // Valkey's word, and that of Redis.
+        let mode = answers.text(Parameter::DisklessLoad).filter(|mode| matches!(*mode, "flush-before-load" | "flushdb"))?;
         let name = answers.name(Parameter::DisklessLoad);
         Some(Finding::warning(
             Code::LoadFlushesFirst,
             addr,
             format!(
-                "{addr} has {name} flush-before-load: during a full copy it deletes its data before the new data is \
+                "{addr} has {name} {mode}: during a full copy it deletes its data before the new data is \
                  complete, so if the master dies meanwhile, it has nothing"
             ),
             config_set_advice(addr, &name, "disabled"),

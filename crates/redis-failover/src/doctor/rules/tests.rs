@@ -388,12 +388,14 @@ fn min_replicas_set_by_fencing_is_not_reported() {
 }
 
 #[test]
-fn valkey_may_throw_its_data_away_before_a_copy() {
+fn a_replica_may_throw_its_data_away_before_a_copy() {
     let mut ward = TestGroup::healthy();
     ward.set(1, Parameter::DisklessLoad, "swapdb");
     assert_eq!(ward.codes(), []);
-    ward.set(1, Parameter::DisklessLoad, "flush-before-load");
-    ward.assert_only(Code::LoadFlushesFirst, FindingSeverity::Warning, Some("10.0.0.2:1"));
+    for mode in ["flush-before-load", "flushdb"] {
+        ward.set(1, Parameter::DisklessLoad, mode);
+        ward.assert_only(Code::LoadFlushesFirst, FindingSeverity::Warning, Some("10.0.0.2:1"));
+    }
 }
 
 #[test]

@@ -1,0 +1,68 @@
+//! A replica that did not load its full copy may be empty, and still report the history and the offset of its former data.
+
+use super::desk::*;
+
+/// Most probes bring no key count, as with real servers.
+fn filled() -> Desk {
+    let mut desk = Desk::new();
+    desk.server(1).keys = 5_000;
+    desk.pass(3_000);
+    desk.counting_always = false;
+    desk
+}
+
+fn fail_copy(desk: &mut Desk, port: u16, keys_left: u64) {
+    let server = desk.server(port);
+    (server.broken, server.counts, server.keys) = (true, false, keys_left);
+}
+
+#[test]
+fn a_replica_with_data_is_promoted_instead_of_an_empty_one_with_a_higher_offset() {
+    for master_lives_ms in [0, 2_000] {
+        let mut desk = filled();
+        desk.server(3).offset -= 50;
+        fail_copy(&mut desk, 2, 0);
+        desk.pass(master_lives_ms);
+        desk.kill(1);
+        assert_eq!(desk.master(), 3);
+    }
+}
+
+#[test]
+fn the_group_waits_for_its_master_if_all_replicas_are_empty_also_after_a_restart_of_the_node() {
+    let mut desk = filled();
+    fail_copy(&mut desk, 2, 0);
+    fail_copy(&mut desk, 3, 0);
+    desk.kill(1);
+    desk.restart();
+    desk.pass(3_000);
+    let why = desk.view().diagnosis.not_acting_because.expect("a sentence");
+    assert!(why.contains("has deleted its data for a full copy") && why.contains("force"), "{why}");
+    assert_eq!(desk.commands, []);
+}
+
+#[test]
+fn the_old_master_keeps_its_data_after_a_forced_failover_to_an_empty_replica() {
+    let mut desk = filled();
+    desk.kill(3);
+    fail_copy(&mut desk, 2, 0);
+    desk.kill(1);
+    desk.fail_over(Some(2), true);
+    desk.start(1);
+    desk.pass(30_000);
+    assert_eq!((desk.master(), desk.server(1).keys), (2, 5_000));
+}
+
+#[test]
+fn a_replica_that_has_lost_only_its_backlog_is_promoted() {
+    for keys in [5_000, 0] {
+        let mut desk = Desk::new();
+        desk.server(1).keys = keys;
+        desk.kill(3);
+        desk.pass(3_000);
+        desk.counting_always = false;
+        fail_copy(&mut desk, 2, keys);
+        desk.kill(1);
+        assert_eq!(desk.master(), 2, "{keys}");
+    }
+}
