@@ -85,6 +85,7 @@ fn sentinel(context: &SentinelState, info: &mut String) {
     // This program has no TILT mode, see docs/sentinel.md.
     put(info, format_args!("sentinel_tilt:0"));
     put(info, format_args!("sentinel_tilt_since_seconds:-1"));
+    put(info, format_args!("sentinel_total_tilt:0"));
     put(info, format_args!("sentinel_running_scripts:0"));
     put(info, format_args!("sentinel_scripts_queue_length:{}", context.scripts_waiting()));
     put(info, format_args!("sentinel_simulate_failure_flags:0"));

@@ -41,12 +41,31 @@ impl ServerKind {
         vec![Self::Redis]
     }
 
+    /// The same, with the older format of full copies first. Redis 7.2 has that of Valkey.
+    pub fn by_format() -> Vec<Self> {
+        let mut all = Self::all();
+        if Self::Redis.release() > (7, 2) {
+            all.reverse();
+        }
+        all
+    }
+
     pub fn program(self) -> &'static str {
         match self {
             Self::Redis => "redis-server",
             Self::Valkey => "valkey-server",
             Self::Ledisdb => "ledis-server",
         }
+    }
+
+    /// The first two numbers of the installed version of Redis or Valkey.
+    pub fn release(self) -> (u16, u16) {
+        let output =
+            Command::new(self.program()).arg("--version").output().expect("it is installed");
+        let text = String::from_utf8_lossy(&output.stdout);
+        let (_, version) = text.split_once("v=").expect("it names its version");
+        let mut numbers = version.split('.').map_while(|number| number.parse().ok());
+        numbers.next().zip(numbers.next()).expect("it has two numbers")
     }
 
     fn is_ledisdb(self) -> bool {
@@ -355,6 +374,12 @@ impl Server {
         }
     }
 
+    /// Saves its data. A save for a replica may still be running, even if that replica has its link.
+    #[track_caller]
+    pub fn save(&self) {
+        wait_until("it saves its data", PATIENCE, || self.try_cmd(&["SAVE"]).ok());
+    }
+
     /// Waits until its append-only file has all its data. A replica begins a new one after each full copy, and until that
     /// is complete a kill leaves it with nothing.
     #[track_caller]
@@ -364,7 +389,10 @@ impl Server {
             let info = self.info("persistence");
             let count = |name: &str| info.get(name).and_then(|value| value.parse::<u64>().ok());
             let idle = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"];
-            let begun = !replica || count("aof_rewrites").is_some_and(|done| done > 0);
+            // Valkey 9.1 makes the file from the copy itself.
+            let begun = !replica
+                || count("aof_rewrites") != Some(0)
+                || self.log().contains("as AOF base file");
             (begun && idle.into_iter().all(|name| count(name) == Some(0))).then_some(())
         });
     }

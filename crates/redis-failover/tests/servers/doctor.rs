@@ -692,18 +692,18 @@ fn a_new_server_that_follows_a_replica_is_reported() {
 
 #[test]
 fn a_mix_of_redis_and_valkey_is_reported_as_versions_apart() {
-    if ServerKind::all().len() < 2 {
-        return;
-    }
-    let mut group = Group::start_with(ServerKind::Redis, 1, &saved());
+    let [older, newer] = ServerKind::by_format()[..] else { return };
+    let mut group = Group::start_with(older, 1, &saved());
     let master = format!("{} {}", group.master.ip(), group.master.port());
-    let newer = Server::start(ServerKind::Valkey, &saved().set("replicaof", &master));
+    let newer = Server::start(newer, &saved().set("replicaof", &master));
     newer.wait_for_link(&group.master);
     group.replicas.push(newer);
     let name = group.master.addr();
     let daemon = guard(&group, &[]);
     let found = wait_for_finding(&daemon, &name, "versions_apart", None);
-    assert_has(&found, "message", &["redis 7.", "valkey 8.", &group.replicas[1].addr()]);
+    let redis = format!("redis {}.", ServerKind::Redis.release().0);
+    let valkey = format!("valkey {}.", ServerKind::Valkey.release().0);
+    assert_has(&found, "message", &[&redis, &valkey, &group.replicas[1].addr()]);
 }
 
 #[test]

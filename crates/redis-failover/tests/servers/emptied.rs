@@ -141,7 +141,7 @@ fn a_master_that_restarts_with_its_data_keeps_its_role() {
             let daemon = guard(&group, &["-check_interval=100", "-crash_down_time=3"]);
             settle(&daemon, &addr, &group);
             if name == "save" {
-                group.master.cmd(&["SAVE"]);
+                group.master.save();
             }
             let before = process_of(&daemon, &addr);
             crash(&mut group.master);
@@ -241,7 +241,7 @@ fn a_group_that_was_filled_a_moment_ago_waits_for_the_replica_that_has_its_data(
     let name = group.master.addr();
     let daemon = guard(&group, &["-check_interval=100", "-crash_down_time=2", "-max_down_time=2"]);
     settle(&daemon, &name, &group);
-    group.master.cmd(&["SAVE"]);
+    group.master.save();
     fill(&group);
     group.replicas[0].stop();
     daemon.wait_for(&name, PATIENCE, |view| view["instances"][1]["state"] == "down");

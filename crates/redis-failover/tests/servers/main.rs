@@ -66,4 +66,5 @@ mod switchover;
 mod systemd;
 mod tls;
 mod trouble;
+mod versions;
 mod xcodis;

@@ -101,9 +101,9 @@ impl Stage {
             // Save the master last. Its pings advance the offset, so replicas that saved later
             // would seem to have more data.
             for addr in self.others() {
-                save(self.group.server(&addr));
+                self.group.server(&addr).save();
             }
-            save(self.master());
+            self.master().save();
         }
     }
 
@@ -172,12 +172,6 @@ fn assert_has_all(server: &Server) {
         });
         has.then_some(())
     });
-}
-
-/// Saves the data. Retries, because a save for a replica may still be running.
-#[track_caller]
-fn save(server: &Server) {
-    wait_until("it saves its data", PATIENCE, || server.try_cmd(&["SAVE"]).ok());
 }
 
 /// All servers and nodes return with their previous state.
@@ -319,12 +313,12 @@ fn an_old_master_that_comes_back_first_follows_the_recorded_one() {
 /// data.
 fn older_snapshot(kind: ServerKind, nodes: usize) {
     let mut stage = Stage::set(kind, nodes, Disk::Rdb);
-    save(stage.master());
+    stage.master().save();
     let (master, others) = (stage.master.clone(), stage.others());
     stage.master().fill(KEYS);
     stage.in_step();
     for addr in &others {
-        save(stage.group.server(addr));
+        stage.group.server(addr).save();
     }
     stage.delay_copies();
     stage.cut_power();

@@ -242,7 +242,7 @@ fn a_server_with_data_can_be_seen_loading() {
             .set("loading-process-events-interval-bytes", "1024");
         let mut server = Server::start(kind, &options);
         server.cmd(&["DEBUG", "POPULATE", "3000"]);
-        server.cmd(&["SAVE"]);
+        server.save();
         server.kill9();
         server.restart();
         let error = server.try_cmd(&["GET", "key:1"]).expect_err("it is still loading");

@@ -273,7 +273,7 @@ fn a_password_is_asked_for_as_by_a_real_sentinel_and_allows_to_read() {
     let (_daemon, ours_addr) = node_with(&group, &setting);
     let real = RealSentinel::start(ServerKind::Redis, &group, "requirepass secret");
     wait_until("the real Sentinel answers", PATIENCE, || Talk::try_to(&real.addr));
-    let before = ["PING", "FOO", "SENTINEL MASTERS", "SUBSCRIBE a"];
+    let before = ["PING", "FOO bar", "SENTINEL MASTERS", "SUBSCRIBE a"];
     let wrong =
         ["AUTH wrong", "AUTH default wrong", "AUTH somebody secret", "HELLO 3 AUTH default x"];
     for login in ["AUTH secret", "AUTH default secret", "HELLO 3 AUTH default secret SETNAME me"] {
@@ -303,7 +303,11 @@ fn sections_have_sentinels_fields(ours: &str, real: &str) {
         text.lines().map(|line| line.split(':').next().unwrap_or_default().to_owned()).collect()
     };
     let (ours, real) = (info(ours), info(real));
-    assert_eq!(names(&ours), names(&real));
+    let mut expected = names(&real);
+    // Older Sentinels lack this line.
+    expected.insert(4, "sentinel_total_tilt".to_owned());
+    expected.dedup();
+    assert_eq!(names(&ours), expected);
     assert_eq!(ours.lines().last(), real.lines().last());
 }
 

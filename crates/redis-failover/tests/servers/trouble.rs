@@ -169,7 +169,7 @@ fn group_with_much_to_load(kind: ServerKind) -> (Group, String) {
     for server in [&group.master, &group.replicas[0]] {
         server.cmd(&["DEBUG", "POPULATE", "50000"]);
     }
-    group.master.cmd(&["SAVE"]);
+    group.master.save();
     let name = group.master.addr();
     (group, name)
 }

@@ -142,7 +142,7 @@ impl Real {
                 self.servers[who].cmd(&["CONFIG", "SET", "key-load-delay", "0"]);
             }
             Step::Save(who) => {
-                self.servers[who].cmd(&["SAVE"]);
+                self.servers[who].save();
             }
             Step::Hang(who) => {
                 self.servers[who].stop();

@@ -8,6 +8,9 @@ use failover_core::instance::{Facts, Link, Role};
 use failover_sim::model_redis::ProcessState;
 use failover_sim::stage::{Stage, WriteStatus};
 
+/// The size of a `PING` in the replication stream.
+const PING_BYTES: u64 = 14;
+
 /// What one server reports; what `INFO` says beside the facts is there because writes depend on it.
 #[derive(Clone, Debug)]
 pub(super) struct Reading {
@@ -124,7 +127,9 @@ impl Names {
         for index in 0..standing.readings.len() {
             let Some(one) = facts(index) else { continue };
             if let Some(Some(before)) = self.offsets.get(index) {
-                let is = one.offset.cmp(before);
+                // The first ping of Valkey 9 comes a second after its start, whatever the period is.
+                let is_ping = one.offset.abs_diff(*before) == PING_BYTES;
+                let is = if is_ping { std::cmp::Ordering::Equal } else { one.offset.cmp(before) };
                 lines.push(format!("the offset of {} is {is:?} than before", letter(index)));
             }
             for other in index + 1..standing.readings.len() {

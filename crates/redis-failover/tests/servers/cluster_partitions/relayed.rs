@@ -202,7 +202,7 @@ fn an_old_master_follows_an_unreached_successor_that_was_empty_when_the_nodes_st
     let leader = stage.cluster.leader();
     let new = stage.group.replicas[0].addr();
     stage.group.master.fill(5000);
-    stage.group.master.cmd(&["SAVE"]);
+    stage.group.master.save();
     stage.group.wait_in_step();
     stage.network.cut(stage.node_host(leader), stage.replica_host(0));
     stage.wait_for_state(leader, &new, "down");

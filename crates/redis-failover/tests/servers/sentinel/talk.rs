@@ -129,7 +129,9 @@ impl Said {
                 }
             }
             Self::List(kind, items) => {
-                let items: Vec<String> = items.iter().map(Self::alike).collect();
+                // Since Valkey 9.1, `HELLO` lists Lua as a module.
+                let items = items.iter().map(Self::alike).filter(|item| !item.contains("\"lua\""));
+                let items: Vec<String> = items.collect();
                 format!("{kind}[{}]", items.join(", "))
             }
         }
