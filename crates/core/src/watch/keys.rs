@@ -98,8 +98,9 @@ impl KeyCounts {
         is_flushed: bool,
     ) -> bool {
         let replaced = before.filter(|before| {
-            let had_data = before.backlog_from.is_some() || before.is_syncing();
-            facts.is_other_data(before) || had_data && facts.may_have_failed_to_load()
+            let claims_data = facts.was_linked() || facts.offset > 0;
+            let is_news = before.backlog_from.is_some() || before.is_syncing() && claims_data;
+            facts.is_other_data(before) || is_news && facts.may_have_failed_to_load()
         });
         if let Some(before) = replaced {
             self.most = 0;

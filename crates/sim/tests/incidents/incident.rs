@@ -37,6 +37,8 @@ pub(crate) enum Servers {
     Redis,
     /// They cannot save their role: after a restart server 0 is a master, and the others follow it.
     RedisInContainers,
+    /// Replicas delete their data when a full copy begins. Not in `ALL`, because an emptied master wipes them at once.
+    RedisWithFlushdb,
     /// They never save their role.
     Ledisdb,
 }
@@ -124,6 +126,7 @@ fn options(servers: Servers, seed: u64) -> Options {
         nodes: Some(nodes(seed)),
         flavor: matches!(servers, Servers::Ledisdb).then_some(Flavor::Ledisdb),
         read_only_config: matches!(servers, Servers::RedisInContainers),
+        flushdb: matches!(servers, Servers::RedisWithFlushdb),
         policy: Some(Policy {
             check_interval,
             fencing,

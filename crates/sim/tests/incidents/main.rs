@@ -6,6 +6,7 @@
 mod by_hand;
 mod bystanders;
 mod every_step;
+mod flushed;
 mod healed;
 mod incident;
 mod isolated;
