@@ -64,7 +64,8 @@ pub(super) fn of_commit(
     }
     if let Some(saga) = &see.record.saga {
         notices.extend(of_abandoned(before, saga));
-        if before.epoch != see.record.epoch {
+        // The old master can get its role back under an epoch of its own.
+        if before.epoch != see.record.epoch && saga.phase != Phase::Undoing {
             notices.extend(of_decision(see.record.epoch, saga));
         }
     }

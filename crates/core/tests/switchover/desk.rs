@@ -12,6 +12,7 @@ pub(crate) use failover_core::event::{
 pub(crate) use failover_core::fleet::{Fleet, Policies};
 pub(crate) use failover_core::instance::{Facts, Flavor, Link, Memory, ReplicationId, Role};
 pub(crate) use failover_core::node::{GroupName, Leadership, NodeId, Token};
+pub(crate) use failover_core::notice::What;
 pub(crate) use failover_core::record::{HistoryEntry, Kind, Outcome, Phase};
 pub(crate) use failover_core::time::Time;
 pub(crate) use failover_core::view::{GroupView, How, StatusView};
@@ -72,6 +73,7 @@ pub(crate) struct Desk {
     pub(crate) servers: BTreeMap<u16, Server>,
     pub(crate) manners: BTreeMap<(&'static str, u16), Manner>,
     pub(crate) told: Vec<(&'static str, u16)>,
+    pub(crate) notices: Vec<What>,
     /// The leader dies right after the commit that begins this phase.
     pub(crate) dies_at: Option<Phase>,
     pub(crate) dead: bool,
@@ -130,6 +132,7 @@ impl Desk {
             ]),
             manners: BTreeMap::new(),
             told: Vec::new(),
+            notices: Vec::new(),
             dies_at: None,
             dead: false,
             answers: Vec::new(),
@@ -353,8 +356,8 @@ impl Timers for Desk {
                 | Action::AskPeer { .. }
                 | Action::Hint { .. }
                 | Action::Tell { .. }
-                | Action::Publish(_)
                 | Action::Forget { .. } => {}
+                Action::Publish(notice) => self.notices.push(notice.what),
             }
         }
     }

@@ -150,6 +150,8 @@ fn a_candidate_that_falls_silent_after_the_promotion_is_waited_for_until_it_is_d
     let record = desk.fleet.record();
     let known = &record.entry(&group()).expect("it is recorded").instances[&addr(REPLICA)];
     assert_eq!(known.abandoned, Some(1), "it is demoted when it comes back as a master");
+    let decisions = desk.notices.iter().filter(|it| matches!(it, What::SwitchoverDecided { .. }));
+    assert_eq!((decisions.count(), desk.view().epoch), (1, 2), "undoing is no second switchover");
 }
 
 #[test]
