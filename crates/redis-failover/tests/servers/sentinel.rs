@@ -219,11 +219,15 @@ fn a_node_answers_what_a_real_sentinel_answers() {
         wait_until("the real Sentinel answers", PATIENCE, || Talk::try_to(&real.addr));
         wait_until_informed(&real.addr);
         wait_until_informed(&ours);
+        let has_own_wording = kind == ServerKind::Valkey && kind.release() > (8, 0);
         for hello in [None, Some("HELLO 3")] {
             let (mut ours, mut real) = (Talk::to(&ours), Talk::to(&real.addr));
             for request in hello.iter().chain(SAME) {
                 let (ours, real) = (ours.ask_all(request), real.ask_all(request));
-                assert_eq!(ours, real, "{kind:?} {hello:?}: {request}");
+                let are_errors = [&ours, &real].iter().all(|it| it.concat().starts_with("\"-ERR "));
+                if !(are_errors && has_own_wording) {
+                    assert_eq!(ours, real, "{kind:?} {hello:?}: {request}");
+                }
             }
         }
         for hello in ["HELLO 2 SETNAME app", "HELLO 3 SETNAME app"] {

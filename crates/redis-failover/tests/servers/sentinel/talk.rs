@@ -130,7 +130,10 @@ impl Said {
             }
             Self::List(kind, items) => {
                 // Since Valkey 9.1, `HELLO` lists Lua as a module.
-                let items = items.iter().map(Self::alike).filter(|item| !item.contains("\"lua\""));
+                let items = items.iter().map(Self::alike).filter(|item| {
+                    !item.starts_with(r#"*["name", "lua""#)
+                        && !item.starts_with(r#"%["name", "lua""#)
+                });
                 let items: Vec<String> = items.collect();
                 format!("{kind}[{}]", items.join(", "))
             }
