@@ -74,6 +74,7 @@ pub(crate) enum Code {
     UsersDiffer,
     MissingModules,
     VersionsApart,
+    UnsupportedServer,
     NotAsked,
 }
 

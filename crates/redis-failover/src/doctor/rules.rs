@@ -39,7 +39,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 42] = [
+const RULES: [DoctorRule; 43] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -54,6 +54,7 @@ const RULES: [DoctorRule; 42] = [
     candidates::number,
     candidates::one_host,
     candidates::unmonitored,
+    candidates::unsupported,
     data::config_file,
     data::persistence,
     data::saving,

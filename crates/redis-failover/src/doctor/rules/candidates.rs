@@ -182,3 +182,19 @@ pub(super) fn unmonitored(case: &Case<'_>) -> Vec<Finding> {
         ))
     })
 }
+
+/// Kvrocks says that it is Redis 4, and its group looks healthy until the master crashes.
+pub(super) fn unsupported(case: &Case<'_>) -> Vec<Finding> {
+    case.each(|addr, answers| {
+        answers.info_text("kvrocks_version")?;
+        Some(Finding::error(
+            Code::UnsupportedServer,
+            addr,
+            format!(
+                "{addr} is Kvrocks, which is not supported: it is not promoted when its master crashes, and it refuses a \
+                 switchover"
+            ),
+            "remove the group, and monitor it with a program that supports Kvrocks",
+        ))
+    })
+}

@@ -683,3 +683,12 @@ fn replication_with_tls_needs_tls_ports() {
     }
     assert_eq!(ward.codes(), []);
 }
+
+#[test]
+fn kvrocks_is_not_taken_for_redis() {
+    let mut group = TestGroup::healthy();
+    group.answers(1).info.insert("kvrocks_version".to_owned(), "2.14.0".to_owned());
+    let found =
+        group.assert_only(Code::UnsupportedServer, FindingSeverity::Error, Some("10.0.0.2:1"));
+    assert!(found.is_hidden_error());
+}
