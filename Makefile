@@ -6,6 +6,7 @@ LATE_SEEDS ?= 1000
 CUT_SEEDS ?= 1000
 NAME_SEEDS ?= 1000
 FLUSH_SEEDS ?= 1000
+DUMP_SEEDS ?= 1000
 # How often `make sim` repeats the scripted incidents, each time with other seeds.
 ROUNDS ?= 5
 COVERAGE_SEEDS ?= 400
@@ -89,6 +90,7 @@ sim:
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(LATE_SEEDS) --late-commits --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(CUT_SEEDS) --cut-leader --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(FLUSH_SEEDS) --flavor redis --flushdb --shrink
+	$(CARGO) run --release -p failover-sim -- --seeds $(DUMP_SEEDS) --flavor redis --undated-dumps --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --names announced --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --names listed --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --role-name --shrink

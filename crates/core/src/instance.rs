@@ -58,8 +58,8 @@ pub struct Facts {
     /// A master that refuses every write until it is told otherwise; meaningless for a replica.
     #[serde(default)]
     pub read_only: bool,
-    /// It has no log, because its data were copied and not written to since: a replica that follows it before its next
-    /// write needs a full copy.
+    /// It has no log of its writes. For LedisDB: its data were copied and not written to since, so a replica that follows it
+    /// before its next write needs a full copy. For a Redis or Valkey master: it keeps no append-only file.
     #[serde(default)]
     pub log_is_empty: bool,
     /// Its memory use and limit; `None` if not reported.

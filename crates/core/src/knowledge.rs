@@ -11,7 +11,7 @@ use crate::flavor::Manners;
 use crate::instance::{Facts, Flavor};
 use crate::node::{GroupName, NodeId};
 use crate::policy::Policy;
-use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Phase, Revision, Saga};
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Phase, Revision, Saga, Status};
 use crate::time::Time;
 use crate::view::State;
 use crate::watch::Watch;
@@ -160,6 +160,9 @@ impl Knowledge {
     /// Forgets what applied only to the entry before the present one.
     pub(crate) fn note_entry(&mut self, now: Time, before: &GroupEntry) {
         self.members.note_entry(before, &self.record);
+        if self.record.status == Status::Active && before.status != Status::Active {
+            self.reign.note_resumed(now);
+        }
         if self.record.master_run_id != before.master_run_id {
             self.reign.note_new_process();
         }

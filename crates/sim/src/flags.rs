@@ -6,7 +6,7 @@ use failover_sim::{DriverMistake, Naming, cores, scenario};
 
 pub(crate) const USAGE: &str = "\
 usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--cut-leader] [--names HOW]
-                    [--role-name] [--flushdb] [--mutation NAME] [--shrink]
+                    [--role-name] [--flushdb] [--undated-dumps] [--mutation NAME] [--shrink]
        failover-sim --seeds N [--from N] [--jobs N] [--digests], and the flags of --seed
        failover-sim --scenario FILE [--shrink]
        failover-sim --journal FILE
@@ -25,6 +25,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--c
   --names HOW      servers restart at other addresses, and their names are announced or listed
   --role-name      the group is registered by a name that a script moves to each new master; addresses stay
   --flushdb        replicas delete their data when a full copy begins, as Redis 8 can
+  --undated-dumps  a master ignores the history in its dump, as Redis before 7 does
   --mutation NAME  make this mistake on purpose
   --digests        print one number for each seed: equal numbers of two builds mean equal decisions
   --shrink         print what fails as a scenario file with as little in it as possible
@@ -43,6 +44,7 @@ pub(crate) struct SimOptions {
     pub(crate) cut_leader: bool,
     pub(crate) role_name: bool,
     pub(crate) flushdb: bool,
+    pub(crate) undated_dumps: bool,
     pub(crate) names: Option<Naming>,
 }
 
@@ -68,8 +70,8 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
     let (mut seed, mut seeds, mut from, mut minutes, mut jobs) = (None, None, None, None, None);
     let (mut scenario, mut journal, mut mistake, mut flavor) = (None, None, None, None);
     let (mut list, mut help, mut shrink, mut digests) = (false, false, false, false);
-    let (mut late_commits, mut cut_leader, mut role_name, mut flushdb) =
-        (false, false, false, false);
+    let (mut late_commits, mut cut_leader, mut role_name) = (false, false, false);
+    let (mut flushdb, mut undated_dumps) = (false, false);
     let mut names = None;
     while let Some(arg) = args.next() {
         let (flag, value) = match arg.split_once('=') {
@@ -85,6 +87,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
             "--role-name" => Some(&mut role_name),
             "--late-commits" => Some(&mut late_commits),
             "--flushdb" => Some(&mut flushdb),
+            "--undated-dumps" => Some(&mut undated_dumps),
             _ => None,
         };
         if let Some(switch) = switch {
@@ -128,10 +131,11 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
         || cut_leader
         || role_name
         || flushdb
+        || undated_dumps
         || names.is_some();
     if has_seed_flags && (scenario.is_some() || journal.is_some()) {
         return Err(
-            "--minutes, --flavor, --late-commits, --cut-leader, --names, --role-name, --flushdb and --mutation need --seed or --seeds".to_owned()
+            "--minutes, --flavor, --late-commits, --cut-leader, --names, --role-name, --flushdb, --undated-dumps and --mutation need --seed or --seeds".to_owned()
         );
     }
     if names == Some(Naming::Announced) && flavor == Some(Flavor::Ledisdb) {
@@ -178,6 +182,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
         cut_leader,
         role_name,
         flushdb,
+        undated_dumps,
         names,
     })
 }

@@ -85,6 +85,8 @@ pub struct Options {
     pub read_only_config: bool,
     /// Whether the servers are Redis 8 with `repl-diskless-load flushdb`, unless they are LedisDB.
     pub flushdb: bool,
+    /// Whether a master ignores the history in its dump, as Redis before 7 does.
+    pub undated_dumps: bool,
     /// Whether the broker often reports the outcome of a proposal as unknown, and commits it up to 300 ms later.
     pub late_commits: bool,
     /// Whether the leader of several nodes is cut off from a server most of the time.
@@ -129,6 +131,7 @@ impl Default for Options {
             draw: true,
             read_only_config: false,
             flushdb: false,
+            undated_dumps: false,
             late_commits: false,
             cut_leader: false,
             role_name: false,

@@ -100,6 +100,7 @@ fn options(args: &SimOptions) -> Options {
         cut_leader,
         role_name,
         flushdb,
+        undated_dumps,
         names,
         ..
     } = *args;
@@ -113,6 +114,7 @@ fn options(args: &SimOptions) -> Options {
         cut_leader,
         role_name,
         flushdb,
+        undated_dumps,
         names,
         ..Options::default()
     }

@@ -106,6 +106,8 @@ pub struct Settings {
     pub writes_max: Option<usize>,
     /// Whether an append-only file restores the offset, as in Redis 8.
     pub log_keeps_offset: bool,
+    /// Whether a master ignores the history in its dump, as Redis before 7 does.
+    pub undated_dumps: bool,
     /// Whether a replica deletes its data when a full copy begins (`repl-diskless-load flushdb`).
     pub flushes_before_copy: bool,
 }
@@ -121,6 +123,7 @@ impl Default for Settings {
             rewrites: true,
             writes_max: None,
             log_keeps_offset: false,
+            undated_dumps: false,
             flushes_before_copy: false,
         }
     }

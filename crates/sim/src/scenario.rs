@@ -38,6 +38,8 @@ pub struct Scenario {
     pub late_commits: bool,
     /// See [`Options::flushdb`].
     pub flushdb: bool,
+    /// See [`Options::undated_dumps`].
+    pub undated_dumps: bool,
     /// See [`Options::names`].
     pub names: Option<Naming>,
     /// See [`Options::role_name`].
@@ -60,6 +62,7 @@ impl Scenario {
             flavor: outcome.flavor,
             late_commits: options.late_commits,
             flushdb: options.flushdb,
+            undated_dumps: options.undated_dumps,
             names: options.names,
             role_name: options.role_name,
             mutation: options.mutation,
@@ -80,6 +83,7 @@ impl Scenario {
             flavor: Some(self.flavor),
             late_commits: self.late_commits,
             flushdb: self.flushdb,
+            undated_dumps: self.undated_dumps,
             names: self.names,
             role_name: self.role_name,
             mutation: self.mutation,
@@ -99,6 +103,7 @@ impl Scenario {
             flavor: Flavor::Redis,
             late_commits: false,
             flushdb: false,
+            undated_dumps: false,
             names: None,
             role_name: false,
             mutation: None,
@@ -130,6 +135,7 @@ impl Scenario {
                 }
                 "late-commits" => scenario.late_commits = true,
                 "flushdb" => scenario.flushdb = true,
+                "undated-dumps" => scenario.undated_dumps = true,
                 "role-name" => scenario.role_name = true,
                 "names" => {
                     scenario.names = Some(
@@ -172,6 +178,9 @@ impl Scenario {
         }
         if self.flushdb {
             text += "flushdb\n";
+        }
+        if self.undated_dumps {
+            text += "undated-dumps\n";
         }
         if self.role_name {
             text += "role-name\n";
@@ -265,6 +274,7 @@ mod tests {
             flavor: Flavor::Ledisdb,
             late_commits: true,
             flushdb: true,
+            undated_dumps: true,
             names: Some(Naming::Listed),
             mutation: Some(Mutation::Hasty),
             deeds: vec![

@@ -60,6 +60,12 @@ impl GroupEntry {
         ids.into_iter().flatten().any(|id| self.lineage.contains(id))
     }
 
+    /// Whether a replica that names no history, as Redis before 4, has no link to the master. After a restart of the master, that
+    /// is the only sign that it still has the earlier data.
+    pub(crate) fn awaits_master_without_id(&self, facts: &Facts) -> bool {
+        facts.replication_id.is_none() && self.follows_master(facts) && !facts.link_up()
+    }
+
     /// Whether a server has the group's history, or follows one of its members. An address that was only listed, or that a
     /// registration passed through, may be the master of another group.
     pub(crate) fn is_related(&self, facts: &Facts) -> bool {

@@ -59,6 +59,8 @@ pub(crate) struct Reign {
     /// The history has the loss of data of any restart that was noticed up to this time.
     loss_recorded_until: Option<Time>,
     isolated_since: Option<Time>,
+    /// When the last pause or halt of the group ended.
+    resumed_at: Option<Time>,
 }
 
 impl Reign {
@@ -71,6 +73,7 @@ impl Reign {
             was_empty: false,
             loss_recorded_until: None,
             isolated_since: None,
+            resumed_at: None,
         }
     }
 
@@ -128,6 +131,15 @@ impl Reign {
 
     pub(super) fn note_isolation(&mut self, since: Option<Time>) {
         self.isolated_since = since;
+    }
+
+    pub(super) fn note_resumed(&mut self, now: Time) {
+        self.resumed_at = Some(now);
+    }
+
+    /// When the last pause or halt of the group ended, if this node saw that.
+    pub(super) fn resumed_at(&self) -> Option<Time> {
+        self.resumed_at
     }
 
     pub(crate) fn note_loss_recorded(&mut self, until: Time) {

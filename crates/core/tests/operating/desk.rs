@@ -51,6 +51,7 @@ pub(crate) struct Server {
     pub(crate) keys: u64,
     /// Whether it reports that number.
     pub(crate) tells_keys: bool,
+    pub(crate) has_append_only_file: bool,
     /// How often it was started.
     pub(crate) life: u32,
     /// It refuses every command.
@@ -118,6 +119,7 @@ impl Desk {
             counts: true,
             keys: 10,
             tells_keys: true,
+            has_append_only_file: true,
             life: 0,
             refuses_commands: false,
             ignores_commands: false,
@@ -318,7 +320,8 @@ impl Desk {
             version: "7.0.15".into(),
             run_id: Some(format!("{port}-{}", server.life).into()),
             role,
-            replication_id: Some(ReplicationId(server.history.clone().into())),
+            replication_id: Some(ReplicationId(server.history.clone().into()))
+                .filter(|id| !id.0.is_empty()),
             second_replication_id: server.second.clone().map(|id| ReplicationId(id.into())),
             second_offset: server.second_offset,
             offset: server.offset,
@@ -326,7 +329,7 @@ impl Desk {
             ping_period_secs: Some(10),
             can_pause_writes: true,
             read_only: false,
-            log_is_empty: false,
+            log_is_empty: server.follows.is_none() && !server.has_append_only_file,
             memory: None,
             is_clustered: false,
             backlog_from: server.counts.then_some(0),

@@ -8,6 +8,7 @@ mod histories;
 mod old_masters;
 mod second_fault;
 mod snapshots;
+mod undated;
 
 /// A desk that gives a master the time to restart.
 fn patient() -> Desk {

@@ -1,8 +1,8 @@
 //! Reads the replies to `INFO`.
 //!
-//! Four sections are used: `server` once for each connection, for flavor, version and run id, `replication` with every
-//! probe, and `keyspace` and `memory` from time to time. A text without the identity or the master of the server is an
-//! error. Other missing values are replaced by the safe assumption. Conclusions are not made here.
+//! Five sections are used: `server` and `persistence` once for each connection, `replication` with every probe, and
+//! `keyspace` and `memory` from time to time. A text without the identity or the master of the server is an error. Other
+//! missing values are replaced by the safe assumption. Conclusions are not made here.
 
 use std::str;
 use std::sync::Arc;
@@ -91,10 +91,10 @@ impl ServerInfo {
                 "run_id" => run_id = word(value),
                 "uptime_in_seconds" => uptime = Duration::from_secs(value.parse().unwrap_or(0)),
                 "readonly" => read_only = value == "true",
-                "redis_mode" | "server_mode" if value == "sentinel" => {
-                    return Err(InfoError::Sentinel);
-                }
-                "redis_mode" | "server_mode" => is_clustered |= value == "cluster",
+                "redis_mode" | "server_mode" | "redict_mode" => match value {
+                    "sentinel" => return Err(InfoError::Sentinel),
+                    mode => is_clustered |= mode == "cluster",
+                },
                 _ => {}
             }
         }
@@ -125,6 +125,13 @@ impl ServerInfo {
     pub(crate) fn parsed_version(&self) -> Version {
         Version::parse(&self.version)
     }
+}
+
+/// Whether the reply to `INFO persistence` says that the server keeps no append-only file. `None` while it loads its data: it
+/// turns that file off to replay it.
+pub(crate) fn has_no_log(text: &[u8]) -> Option<bool> {
+    let says = |wanted| fields(text).any(|field| field == wanted);
+    (!says(("loading", "1"))).then(|| says(("aof_enabled", "0")))
 }
 
 /// The `key:value` lines of a text. Lines that are not UTF-8 are skipped.

@@ -68,6 +68,7 @@ fn play(kind: ServerKind, script: &Script) {
     let settings = Settings {
         backlog_bytes_max: real::BACKLOG_BYTES,
         ping_period_secs: real::PING_PERIOD_SECS,
+        undated_dumps: kind.release() < (7, 0),
         log_keeps_offset: kind == ServerKind::Redis && kind.release() >= (8, 0),
         ..Settings::default()
     };

@@ -158,6 +158,32 @@ fn a_master_that_restarts_with_its_data_keeps_its_role() {
     });
 }
 
+#[test]
+fn a_master_that_restarts_with_a_dump_of_unknown_age_is_replaced() {
+    on_each_kind(|kind| {
+        let options =
+            Options::new().set("repl-diskless-sync", "yes").set("repl-diskless-sync-delay", "0");
+        let (master, replica) = (Server::start(kind, &options), Server::start(kind, &options));
+        // A dump from before the first replica names no history in any version.
+        master.cmd(&["SET", "balance", "old"]);
+        master.save();
+        master.cmd(&["SET", "balance", "new"]);
+        replica.replica_of(&master);
+        replica.wait_for_link(&master);
+        master.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "5"]);
+        master.cmd(&["CONFIG", "REWRITE"]);
+        let mut group = Group { master, replicas: vec![replica] };
+        let name = group.master.addr();
+        let daemon = guard(&group, &["-check_interval=100", "-crash_down_time=3"]);
+        settle(&daemon, &name, &group);
+        crash(&mut group.master);
+        let entry = wait_for_failover(&daemon, &name);
+        assert_eq!(entry["cause"], "MasterRestartedEmpty", "{entry:#}");
+        group.master.wait_for_link(&group.replicas[0]);
+        assert_eq!(group.master.cmd(&["GET", "balance"]), "new");
+    });
+}
+
 fn run_id(view: &Value) -> String {
     view["instances"][0]["run_id"].as_str().unwrap_or_default().to_owned()
 }

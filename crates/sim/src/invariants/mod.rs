@@ -190,11 +190,12 @@ impl Truth<'_> {
         let went_back = self.servers[master].restored_position().is_some_and(|(replid, offset)| {
             self.servers.iter().any(|other| other.replid() == replid && other.offset() > offset)
         });
-        if went_back {
+        // Nothing shows the nodes whether an undated dump is complete.
+        let is = &self.servers[master];
+        if went_back || is.has_undated_dump() && before < is.started_at() + UNDATED_DOUBT_MAX {
             return true;
         }
         // Without a run id, only the offset shows how much a master had, and nothing explains why it has less.
-        let is = &self.servers[master];
         if is.is_ledisdb() && is.life() > 0 {
             return self.servers.iter().any(|other| other.offset() > is.offset());
         }
@@ -211,6 +212,9 @@ impl Truth<'_> {
         held < if went_back { most } else { most.div_ceil(2) }
     }
 }
+
+/// How long after its start a master may be replaced for an undated dump. A node may see it up to `max_link_down` late.
+const UNDATED_DOUBT_MAX: Duration = Duration::from_secs(35);
 
 /// `Ok`, or the name of the violated invariant and the reason.
 pub(crate) type CheckResult = Result<(), (&'static str, String)>;

@@ -162,7 +162,8 @@ impl Server {
             self.start_ledisdb(now, out);
             return;
         }
-        let history = self.saved.as_ref().and_then(|saved| saved.history);
+        let is_ignored = self.settings.undated_dumps && self.role == ModelRole::Master;
+        let history = self.saved.as_ref().and_then(|saved| saved.history).filter(|_| !is_ignored);
         if let (Disk::Saved, Some((replid, offset))) = (disk, history) {
             self.offset = offset;
             self.begin_backlog();

@@ -143,6 +143,11 @@ impl Server {
         }
     }
 
+    /// Whether it is a master that started from a dump, and reports no history of it.
+    pub(crate) fn has_undated_dump(&self) -> bool {
+        self.role == ModelRole::Master && self.began.0 == Disk::Saved && self.replid2.is_none()
+    }
+
     /// When the process started without data, if it did.
     pub fn started_empty_at(&self) -> Option<Time> {
         Some(self.began.1).filter(|_| self.began.0 == Disk::Nothing)
@@ -276,7 +281,7 @@ impl Server {
             ping_period_secs: Some(self.settings.ping_period_secs),
             can_pause_writes: true,
             read_only: false,
-            log_is_empty: false,
+            log_is_empty: self.role == ModelRole::Master && self.began.0 != Disk::Log,
             memory: self.memory(),
             is_clustered: false,
             backlog_from: self.backlog.is_some().then_some(self.backlog_from),

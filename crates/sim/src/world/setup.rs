@@ -157,6 +157,7 @@ fn start_servers(rng: &mut Rng, options: &Options, flavor: Flavor, started: Time
         rewrites,
         log_keeps_offset: flushdb,
         flushes_before_copy: flushdb,
+        undated_dumps: options.undated_dumps,
         ..Settings::default()
     };
     let mut servers: Vec<Server> = (0..SERVERS)

@@ -39,6 +39,8 @@ pub(crate) enum Servers {
     RedisInContainers,
     /// Replicas delete their data when a full copy begins. Not in `ALL`, because an emptied master wipes them at once.
     RedisWithFlushdb,
+    /// A master names no history of the dump that it has loaded. Not in `ALL`, because nothing else differs.
+    Redis6,
     /// They never save their role.
     Ledisdb,
 }
@@ -127,6 +129,7 @@ fn options(servers: Servers, seed: u64) -> Options {
         flavor: matches!(servers, Servers::Ledisdb).then_some(Flavor::Ledisdb),
         read_only_config: matches!(servers, Servers::RedisInContainers),
         flushdb: matches!(servers, Servers::RedisWithFlushdb),
+        undated_dumps: matches!(servers, Servers::Redis6),
         policy: Some(Policy {
             check_interval,
             fencing,

@@ -125,3 +125,20 @@ fn a_master_that_lost_its_log_replays_all_of_it_before_it_gets_its_role_back() {
     };
     play(&[Servers::Ledisdb], keeping_data(script));
 }
+
+#[test]
+fn the_writes_since_the_last_dump_survive_a_restart_of_the_master() {
+    play(&[Servers::Redis, Servers::Redis6], |run| {
+        run.run_for(SECOND * 30);
+        run.inject(Fault::Ail(0, Ailment::Save));
+        run.run_for(SECOND * 3);
+        let at = keys(run, 1).min(keys(run, 2)) - 1;
+        let write = |world: &World, of| Some(world.server(of).data().get(at)?.value);
+        let newest = write(run, 1);
+        run.inject_all(&[Fault::Kill(0), Fault::Ail(0, Ailment::ReturnSaved)]);
+        assert_ne!(write(run, 0), newest);
+        run.wait_for("the write on all servers", |world| {
+            (0..3).all(|of| write(world, of) == newest)
+        });
+    });
+}

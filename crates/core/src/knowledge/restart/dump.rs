@@ -1,10 +1,16 @@
 //! Finds the place of the dump that a restarted master has loaded among the histories of its group.
 
+use std::time::Duration;
+
 use crate::instance::{Facts, ReplicationId};
 use crate::knowledge::See;
 use crate::knowledge::lineage::{extent_in, history_age};
+use crate::record::Status;
 use crate::time::Time;
 use crate::watch::Watch;
+
+/// For how long a master is replaced because its dump may be old. After that, its new writes count for more.
+const UNDATED_DOUBT: Duration = Duration::from_secs(5);
 
 impl See<'_> {
     /// Whether the restarted master continued the history of an instance. If it restarted as a replica, it is still on that
@@ -26,13 +32,18 @@ impl See<'_> {
         heard_at: Option<Time>,
     ) -> bool {
         let Some(master) = restarted.facts() else { return false };
-        let Some(origin) = loaded_history(master) else { return false };
         let lineage: Vec<&ReplicationId> = self.record.lineage.iter().collect();
         let ids = [&other.replication_id, &other.second_replication_id];
-        if master.is_master() && ids.contains(&&master.replication_id) {
+        let is_masters = |id| Some(id) == master.replication_id.as_ref();
+        if master.is_master() && ids.into_iter().flatten().any(is_masters) {
             // Its data are a copy of the restarted master's.
             return false;
         }
+        let Some(origin) = loaded_history(master) else {
+            return self.doubts_undated_dump(restarted)
+                && self.has_newest_history(other)
+                && heard_at.is_some_and(|at| self.is_just_before_start(restarted, at));
+        };
         // A history that continues another one counts on from its end, whether or not that end was ever read.
         if ids.into_iter().flatten().any(|id| id == origin) {
             return extent_in(&lineage, other) > master.offset;
@@ -40,11 +51,38 @@ impl See<'_> {
         let is_newer = match lineage.iter().position(|id| *id == origin) {
             Some(began) => history_age(&lineage, other) < began,
             None => {
-                other.replication_id.as_ref() == self.record.lineage.first()
+                self.has_newest_history(other)
                     && self.unknown_dump_is_older(restarted, other.offset, heard_at)
             }
         };
         is_newer && other.replication_id.is_some()
+    }
+
+    /// Whether the master has just started from a dump whose age it does not report. Redis before 7 never does. After a
+    /// crash such a dump lacks minutes of writes. A restart in a paused group is taken as planned, with a complete dump.
+    pub(in crate::knowledge) fn doubts_undated_dump(&self, restarted: &Watch) -> bool {
+        let is_undated = |facts: &Facts| {
+            facts.flavor.manners().finds_common
+                && facts.log_is_empty
+                && loaded_history(facts).is_none()
+        };
+        let ran_until = restarted.previous_position().map(|before| before.read_at);
+        let is_planned =
+            self.record.status != Status::Active || self.reign.resumed_at() > ran_until;
+        restarted.facts().is_some_and(is_undated)
+            && !is_planned
+            && self.now < restarted.process_since() + UNDATED_DOUBT
+    }
+
+    fn has_newest_history(&self, facts: &Facts) -> bool {
+        match &facts.replication_id {
+            Some(id) => self.record.lineage.first() == Some(id),
+            None => self.record.awaits_master_without_id(facts),
+        }
+    }
+
+    fn is_just_before_start(&self, restarted: &Watch, at: Time) -> bool {
+        restarted.process_since().since(at) <= self.policy.max_link_down
     }
 
     /// Whether a dump of a history that is not in the record is older than the newest history, which reached `offset` and was
@@ -69,8 +107,7 @@ impl See<'_> {
         {
             return false;
         }
-        let is_recent = |at| master.process_since().since(at) <= self.policy.max_link_down;
-        offset > facts.offset || alive_at.is_some_and(is_recent)
+        offset > facts.offset || alive_at.is_some_and(|at| self.is_just_before_start(master, at))
     }
 }
 

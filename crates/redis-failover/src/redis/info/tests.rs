@@ -209,9 +209,17 @@ fn memory_is_read_as_maxmemory_counts_it_and_incomplete_info_is_ignored() {
 }
 
 #[test]
+fn a_server_that_loads_does_not_show_whether_it_keeps_an_append_only_file() {
+    assert_eq!(has_no_log(b"loading:1\r\naof_enabled:0\r\n"), None);
+    assert_eq!(has_no_log(b"loading:0\r\naof_enabled:0\r\n"), Some(true));
+    assert_eq!(has_no_log(b"loading:0\r\naof_enabled:1\r\n"), Some(false));
+    assert_eq!(has_no_log(b"# persistence\r\n"), Some(false));
+}
+
+#[test]
 fn a_server_says_that_it_runs_in_cluster_mode() {
     for (mode, is_clustered) in [("cluster", true), ("standalone", false)] {
-        for name in ["redis_mode", "server_mode"] {
+        for name in ["redis_mode", "server_mode", "redict_mode"] {
             let text = format!("redis_version:7.0.15\r\n{name}:{mode}\r\n");
             let server = ServerInfo::parse(text.as_bytes()).expect("a server");
             assert_eq!(server.is_clustered, is_clustered, "{text}");
