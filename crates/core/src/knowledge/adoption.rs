@@ -45,8 +45,22 @@ impl See<'_> {
         let has_old_role = recorded_facts.is_some() && self.has_old_role(addr);
         // Without the history of the group its keys have to be counted, which only this node can ask for.
         let is_countable = self.reached_by(addr).is_none();
-        let fits = taken_over && is_countable || !has_old_role && self.is_heir(heir);
+        let fits = taken_over && is_countable
+            || !has_old_role && self.is_heir(heir)
+            || self.is_heir_without_id(addr);
         (followed && fits).then_some(*addr)
+    }
+
+    /// Whether a master that names no history, as Redis before 4, was a linked replica while the recorded master had its role,
+    /// and has not restarted since.
+    fn is_heir_without_id(&self, addr: &Addr) -> bool {
+        let Some((watch, facts)) = self.watches.get(addr).zip(self.watches.current(addr)) else {
+            return false;
+        };
+        self.manners().finds_common
+            && facts.replication_id.is_none()
+            && self.record.is_attached(addr)
+            && watch.heard_master() >= Some(watch.process_since().max(self.reign.since()))
     }
 
     /// A master that was made by hand and has crashed since. The recorded master, with these facts, was pointed at it and has

@@ -246,3 +246,19 @@ fn the_instances_are_read_again_at_the_end_of_a_pause_that_was_resumed_and_renew
     assert_eq!(desk.ask(Request::Resume(group())), Answer::Done);
     assert_eq!((&desk.entry().status, desk.master()), (&Status::Active, 2));
 }
+
+#[test]
+fn a_master_without_a_replication_id_is_adopted_unless_it_restarted_since_it_was_a_replica() {
+    for (restarts, master) in [(0, 3), (1, 2)] {
+        let mut desk = Desk::new();
+        desk.servers.values_mut().for_each(|server| server.history.clear());
+        desk.pass(3000);
+        desk.pause(None);
+        desk.kill(1);
+        let heir = desk.server(3);
+        (heir.follows, heir.offset, heir.life) = (None, 0, restarts);
+        desk.pass(3000);
+        desk.resume();
+        assert_eq!(desk.master(), master);
+    }
+}

@@ -45,6 +45,8 @@ pub(crate) struct Server {
     /// A script blocks it, so it answers without facts.
     pub(crate) is_busy: bool,
     pub(crate) can_pause: bool,
+    /// Bytes that it accepts right before its demotion, which then disconnects its replicas.
+    pub(crate) last_writes: Option<u64>,
     pub(crate) memory: Option<Memory>,
     pub(crate) is_clustered: bool,
     pub(crate) version: &'static str,
@@ -116,6 +118,7 @@ impl Desk {
             silent: false,
             is_busy: false,
             can_pause: true,
+            last_writes: None,
             memory: None,
             is_clustered: false,
             version: "7.0.15",
@@ -184,6 +187,10 @@ impl Desk {
             | Command::Unpause
             | Command::Fence { .. } => {}
         }
+        if let (Command::Demote { .. }, Some(bytes)) = (command, server.last_writes) {
+            server.offset += bytes;
+            self.servers.values_mut().for_each(|of| of.link = Link::Down { since_secs: Some(0) });
+        }
         if manner == Manner::ObeyUnheard {
             return CommandResult::Unknown("no reply".to_owned());
         }
@@ -206,7 +213,8 @@ impl Desk {
                 None => Role::Master { replicas: replicas.collect() },
                 Some(of) => Role::Replica { master: addr(of), link: server.link.clone() },
             },
-            replication_id: Some(ReplicationId(server.history.into())),
+            replication_id: Some(ReplicationId(server.history.into()))
+                .filter(|id| !id.0.is_empty()),
             second_replication_id: server.former_history.map(|id| ReplicationId(id.into())),
             second_offset: None,
             offset: server.offset,

@@ -87,6 +87,36 @@ fn a_server_without_a_write_pause_is_demoted_without_one() {
 }
 
 #[test]
+fn without_a_write_pause_it_is_undone_at_once_if_the_last_writes_cannot_arrive() {
+    for (bytes, outcome) in [(0, Outcome::Done), (21, Outcome::Undone)] {
+        let mut desk = Desk::new();
+        let master = desk.server(MASTER);
+        (master.can_pause, master.last_writes) = (false, Some(bytes));
+        desk.pass(3_000);
+        desk.switch_over(None, false);
+        desk.pass(20);
+        assert_eq!(desk.servers.values().filter(|server| server.of.is_none()).count(), 1);
+        desk.servers.values_mut().for_each(|of| of.link = Link::Up { last_io_secs: 0 });
+        desk.pass(3_000);
+        let answer = desk.replaced();
+        assert_eq!((answer.outcome, answer.bytes_possibly_lost), (Some(outcome), Some(0)));
+        assert_eq!(answer.reason.contains("did not get the last 21 bytes"), bytes > 0);
+    }
+}
+
+#[test]
+fn without_a_write_pause_and_replication_ids_the_loss_is_unknown() {
+    let mut desk = Desk::new();
+    desk.servers.values_mut().for_each(|of| (of.can_pause, of.history) = (false, ""));
+    desk.pass(3_000);
+    desk.switch_over(None, false);
+    desk.pass(3_000);
+    let answer = desk.replaced();
+    assert_eq!((answer.outcome, answer.bytes_possibly_lost), (Some(Outcome::Done), None));
+    assert!(answer.warnings[0].ends_with("they are lost"), "{:?}", answer.warnings);
+}
+
+#[test]
 fn an_old_master_is_eligible_before_its_first_link_like_a_replica_that_just_lost_its_link() {
     // (milliseconds until the new master dies, the old one restarts meanwhile, who is elected)
     for (after, restarts, elected) in [(5, false, MASTER), (5, true, OTHER), (35_000, false, OTHER)]

@@ -48,16 +48,19 @@ pub(super) fn draft_switchover(
     let mut warnings = judge_successor(see, target)?;
     let (ms, manners) = (timeout.as_millis(), master.flavor.manners());
     let mut plan = Vec::new();
+    // Redis before 4 no longer reports its offset when it is demoted.
+    let is_lossless = master.can_pause_writes || master.replication_id.is_some();
     match (master.can_pause_writes, manners.pause_ends) {
         (true, true) => plan.push(format!("writes on {old} are paused, for {ms} ms at most")),
         (true, false) => plan.push(format!(
             "{old} refuses writes from now on; if the switchover is undone, after {ms} ms at most, it accepts them again"
         )),
         (false, _) => warnings.push(format!(
-            "{old} ({} {}) cannot pause writes: until {target} is master writes are refused, and what {target} has not \
-             received when {old} is demoted can be lost",
+            "{old} ({} {}) cannot pause writes: they are refused until {target} is master; if {target} misses the last \
+             ones that {old} accepted, {}",
             master.flavor.name(),
-            master.version
+            master.version,
+            if is_lossless { "the switchover is undone" } else { "they are lost" }
         )),
     }
     let lag = behind(see, target).unwrap_or_default();
@@ -71,7 +74,7 @@ pub(super) fn draft_switchover(
     plan.extend(rest_of_plan(see, target, true));
     let reason = format!("a switchover to {target} was asked for{}", by(change));
     let answer = Replacement {
-        bytes_possibly_lost: Some(0),
+        bytes_possibly_lost: is_lossless.then_some(0),
         plan,
         warnings,
         ..dry_run(see, target, reason)

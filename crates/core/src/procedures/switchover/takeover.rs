@@ -13,12 +13,19 @@ impl SwitchoverState {
         let see = plan.see;
         let Some((since, offset)) = self.demoted else { return };
         let (elected, timeout) = (see.record.target_process(), see.policy.promote_timeout);
+        let cannot_pause = see.master_facts().is_some_and(|old| !old.can_pause_writes);
         let why = match see.watches.facts(target) {
             None => format!("{target} is not known any more"),
             Some(facts) if facts.run_id.as_ref() != elected => {
                 format!("{target} restarted, and may have lost its data")
             }
             Some(_) if is_down(see, target) => format!("{target} became unreachable"),
+            // Such a master disconnects its replicas when it is demoted, so nothing more can arrive.
+            Some(facts) if cannot_pause && facts.offset < offset && !facts.link_up() => format!(
+                "{target} did not get the last {} bytes of a master that cannot pause writes; try again, best with its writers \
+                 stopped, or give up such writes with a forced failover",
+                offset - facts.offset
+            ),
             Some(facts) if see.now >= since + timeout => format!(
                 "{target} could not be promoted within {} ms (it is at offset {} of {offset})",
                 timeout.as_millis(),
