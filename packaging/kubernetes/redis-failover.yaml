@@ -85,6 +85,8 @@ spec:
       containers:
         - name: redis-failover
           image: redis-failover:latest
+          # A node has to restart while the registry is down, too.
+          imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
