@@ -60,7 +60,7 @@ impl See<'_> {
         self.manners().finds_common
             && facts.replication_id.is_none()
             && self.record.is_attached(addr)
-            && watch.heard_master() >= Some(watch.process_since().max(self.reign.since()))
+            && watch.process_heard_master() >= Some(self.reign.since())
     }
 
     /// A master that was made by hand and has crashed since. The recorded master, with these facts, was pointed at it and has

@@ -153,7 +153,7 @@ impl See<'_> {
             Death::Emptied if self.doubts_undated_dump(watch) && watch.keys_least() != Some(0) => {
                 format!(
                     "the master {master} restarted {} ago with {}, and may lack writes that its replicas have: it keeps no \
-                 append-only file, and does not report how old its data are",
+                     append-only file, and does not report how old its data are",
                     ago(self.now, watch.process_since()),
                     describe_keys(watch)
                 )

@@ -117,9 +117,9 @@ impl See<'_> {
                     ask.extend(matches!(compared, Compared::Uncounted).then(|| addr.clone()));
                     lost_all |= misses(other.keys_since(Time::ZERO));
                     is_better_one_slow |= other.state() == State::Up
-                        && other.facts().is_some_and(|theirs| {
-                            self.is_ahead(watch, theirs, other.heard_master())
-                        });
+                        && other
+                            .facts()
+                            .is_some_and(|theirs| self.is_ahead(watch, theirs, Some(other)));
                     absent.push(addr.to_string());
                 }
                 Compared::More { is_much } => match judge(&self.contest_if_emptied(), addr) {
@@ -192,7 +192,7 @@ impl See<'_> {
         if theirs.asked_at < since || tells && count.is_none() {
             return Compared::Uncounted;
         }
-        self.compare_data(new, theirs, count, other.heard_master())
+        self.compare_data(new, theirs, count, Some(other))
     }
 
     /// Compares an instance that only another node reaches. That node may reach a different server at the address, so its
@@ -212,7 +212,7 @@ impl See<'_> {
         new: &NewProcess<'_>,
         theirs: &Facts,
         count: Option<u64>,
-        heard_master: Option<Time>,
+        their_watch: Option<&Watch>,
     ) -> Compared {
         let since = new.watch.process_since();
         let is_nothing =
@@ -224,7 +224,7 @@ impl See<'_> {
         // The data of an instance that was left behind long ago is no evidence against a master that came back with some data.
         let known_older = self.is_one_history(new.facts, theirs) || !was_empty;
         let less = less && !(known_older && self.was_cut_off(since, theirs));
-        if !self.is_ahead(new.watch, theirs, heard_master) && !less {
+        if !self.is_ahead(new.watch, theirs, their_watch) && !less {
             return Compared::NoMore;
         }
         // A node that has started since does not know what the master had at first.

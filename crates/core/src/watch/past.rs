@@ -88,6 +88,12 @@ impl Watch {
         self.past.previous_position.as_deref()
     }
 
+    /// [`Self::heard_master`], unless it has restarted since, and so may have older data.
+    pub(crate) fn process_heard_master(&self) -> Option<Time> {
+        self.heard_master
+            .filter(|at| self.previous_position().is_none_or(|before| *at > before.read_at))
+    }
+
     /// Whether its process was a master when it was first read.
     pub(crate) fn began_as_master(&self) -> bool {
         self.past.began_as_master

@@ -217,7 +217,7 @@ fn judge_after_data_loss(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
         return judge_history(contest, facts);
     }
     let watch = contest.watches.get(addr);
-    let was_replica = watch.and_then(Watch::heard_master).is_some()
+    let was_replica = watch.and_then(Watch::process_heard_master).is_some()
         && contest.record.awaits_master_without_id(facts);
     if !contest.record.shares_history(facts) && !was_replica {
         // A master that crashes again and again leaves a copy of each start.

@@ -24,13 +24,8 @@ impl See<'_> {
 
     /// Whether an instance is further along the group's histories than the point from which the restarted master continued.
     /// A server reads the file that it finds, which may be of a history that ended several masters ago.
-    /// `heard_at`: when the instance last heard from its master, if this node knows.
-    pub(super) fn is_ahead(
-        &self,
-        restarted: &Watch,
-        other: &Facts,
-        heard_at: Option<Time>,
-    ) -> bool {
+    /// `watch`: that of the instance, if this node has read it itself.
+    pub(super) fn is_ahead(&self, restarted: &Watch, other: &Facts, watch: Option<&Watch>) -> bool {
         let Some(master) = restarted.facts() else { return false };
         let lineage: Vec<&ReplicationId> = self.record.lineage.iter().collect();
         let ids = [&other.replication_id, &other.second_replication_id];
@@ -40,6 +35,7 @@ impl See<'_> {
             return false;
         }
         let Some(origin) = loaded_history(master) else {
+            let heard_at = watch.and_then(Watch::process_heard_master);
             return self.doubts_undated_dump(restarted)
                 && self.has_newest_history(other)
                 && heard_at.is_some_and(|at| self.is_just_before_start(restarted, at));
@@ -51,6 +47,7 @@ impl See<'_> {
         let is_newer = match lineage.iter().position(|id| *id == origin) {
             Some(began) => history_age(&lineage, other) < began,
             None => {
+                let heard_at = watch.and_then(Watch::heard_master);
                 self.has_newest_history(other)
                     && self.unknown_dump_is_older(restarted, other.offset, heard_at)
             }

@@ -75,6 +75,18 @@ fn the_master_stays_if_its_replicas_lost_their_links_long_before() {
 }
 
 #[test]
+fn the_master_stays_if_its_replicas_have_started_from_their_dumps_too() {
+    let mut desk = restarted_from_dump(|desk| {
+        for port in [2, 3] {
+            let replica = desk.server(port);
+            (replica.life, replica.offset, replica.broken_secs) = (1, 40, None);
+        }
+    });
+    desk.pass(3000);
+    assert_eq!(desk.master(), 1);
+}
+
+#[test]
 fn the_master_stays_if_no_replica_may_be_promoted() {
     let mut desk = restarted_from_dump(|desk| {
         for port in [2, 3] {
