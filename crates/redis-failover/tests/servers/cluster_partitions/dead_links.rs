@@ -36,7 +36,8 @@ fn replicas_and_clients_of_a_front_follow_a_master_whose_name_has_moved() {
     let users @ [here, beside] = [0, 1].map(|at| network.host(at));
     let start_master = |at| {
         let host = network.host(at);
-        let master = Server::start(ServerKind::Redis, &Options::new().on(host).at(6379));
+        // Without an append-only file its data would be of unknown age, and it would be replaced.
+        let master = Server::start(ServerKind::Redis, &Options::durable().on(host).at(6379));
         master.fill(1000);
         master.cmd(&["SET", "host", "none"]);
         for user in users {
