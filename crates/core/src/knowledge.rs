@@ -331,7 +331,7 @@ impl See<'_> {
     /// What another node read of an instance that is out of this node's reach, and which node.
     pub(crate) fn facts_from_other_node(&self, addr: &Addr) -> Option<(&NodeId, &Facts)> {
         self.watches.get(addr).filter(|watch| watch.is_out_of_reach())?;
-        self.term.facts(self.now, &self.policy, addr)
+        self.peer_facts(addr)
     }
 
     /// Whether an instance answers this node, or one that reaches it.
@@ -341,9 +341,8 @@ impl See<'_> {
 
     /// Whether an instance is up for this node or for another one, although it may not answer at the moment.
     pub(crate) fn is_up(&self, addr: &Addr) -> bool {
-        let mut sights = self.term.fresh_sights(self.now, &self.policy, addr);
         self.watches.get(addr).is_some_and(|watch| watch.state() == State::Up)
-            || sights.any(|(_, sight)| sight.state == State::Up)
+            || self.peer_sights(addr).any(|(_, sight)| sight.state == State::Up)
     }
 
     /// Whether an instance is away for this node, and no other node is known to reach it.

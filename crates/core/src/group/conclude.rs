@@ -35,8 +35,7 @@ impl Group {
         let diagnosis = self.knowledge.conclusion.diagnosis();
         let is_idle =
             self.is_idle() || self.lead.failover.is_doubting() && self.entry().saga.is_none();
-        let flapping =
-            || self.knowledge.failovers.describe_flapping(ctx.now, &self.knowledge.policy);
+        let flapping = || self.knowledge.see(ctx).describe_flapping();
         let because = match because {
             _ if diagnosis == Diagnosis::Healthy => None,
             None if is_idle => diagnosis.why_idle().map(str::to_owned).or_else(flapping),

@@ -141,8 +141,7 @@ impl Group {
 
 /// What `find` finds in the reports of a majority of all voters. These nodes can elect a leader by themselves.
 fn found_by_majority<T>(see: &See<'_>, find: impl Fn(&PeerReport) -> Option<T>) -> Option<T> {
-    let reports = see.term.reports_on(see.now, &see.policy, &see.record.master);
-    reports.filter_map(find).nth(see.ctx.voters.len() / 2)
+    see.reports_on_master().filter_map(find).nth(see.ctx.voters.len() / 2)
 }
 
 fn is_shut_out(knowledge: &Knowledge) -> bool {

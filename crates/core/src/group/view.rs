@@ -136,7 +136,7 @@ fn instance_view(see: &See<'_>, addr: &Addr, watch: &Watch) -> InstanceView {
         location: see.location_of(addr).map(str::to_owned),
         eligible: eligible.is_ok(),
         not_eligible_because: eligible.err(),
-        views: std::iter::once(here).chain(see.term.views(see.now, addr)).collect(),
+        views: std::iter::once(here).chain(see.peer_views(addr)).collect(),
     }
 }
 

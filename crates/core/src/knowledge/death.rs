@@ -101,17 +101,6 @@ impl See<'_> {
             && (self.is_up(master) || self.sees_dead().is_some_and(feeds_replica))
     }
 
-    /// Until when and why earlier failovers delay the replacement of a master that has been dead since `sign`.
-    pub(crate) fn failover_delay(&self, death: Death, sign: Time) -> Option<(Time, String)> {
-        let (now, policy) = (self.now, &self.policy);
-        // The cooldown is for a master that may be alive. In a group that flaps it stays: the wait for a restart would
-        // count from `sign`, which may be long before the crash.
-        let has_crashed = death == Death::Unreachable
-            && self.term.has_seen_crash(now, policy, &self.record.master)
-            && !self.failovers.is_flapping(now, policy);
-        self.failovers.delay(now, policy, death, sign).filter(|_| !has_crashed)
-    }
-
     /// Whether the state of the master is unknown until its next answer, because this node was paused.
     pub(crate) fn master_needs_new_answer(&self) -> bool {
         self.master().is_some_and(Watch::needs_new_answer)

@@ -123,7 +123,7 @@ impl See<'_> {
     /// The finding for a group that can be failed over.
     fn healthy(&self, watch: &Watch) -> DiagnosisWithReason {
         let healthy = self.describe_healthy(watch);
-        if let Some(why) = self.failovers.describe_flapping(self.now, &self.policy) {
+        if let Some(why) = self.describe_flapping() {
             return (Diagnosis::Flapping, format!("{healthy}; {why}"));
         }
         match self.describe_fences_not_durable() {

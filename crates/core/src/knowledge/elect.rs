@@ -34,8 +34,7 @@ impl See<'_> {
 
     /// How many nodes are known not to reach an instance that others reach.
     fn nodes_that_miss(&self, addr: &Addr) -> usize {
-        let sights = self.term.fresh_sights(self.now, &self.policy, addr);
-        let others = sights.filter(|(_, sight)| sight.state == State::Down).count();
+        let others = self.peer_sights(addr).filter(|(_, sight)| sight.state == State::Down).count();
         others + usize::from(self.reached_by(addr).is_some())
     }
 }

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::See;
 use crate::node::NodeId;
-use crate::policy::Policy;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Phase};
 use crate::time::Time;
 use crate::watch::Death;
@@ -68,64 +68,47 @@ impl RecentFailovers {
             self.0.pop_first();
         }
     }
+}
 
-    /// Until when the group counts as flapping, if it does.
-    fn flapping_until(&self, now: Time, policy: &Policy) -> Option<Time> {
-        if self.0.len() < FLAPPING_FAILOVERS {
-            return None;
-        }
-        let first = self.0.values().min()?;
-        let until = *first + policy.flapping_window;
-        (now < until).then_some(until)
-    }
-
-    pub(crate) fn is_flapping(&self, now: Time, policy: &Policy) -> bool {
-        self.flapping_until(now, policy).is_some()
-    }
-
+impl See<'_> {
     /// What applies to a group that is flapping, and why, in one sentence; `None` if it is not flapping.
-    pub(crate) fn describe_flapping(&self, now: Time, policy: &Policy) -> Option<String> {
-        let until = self.flapping_until(now, policy)?;
-        Some(format!(
-            "until {until} a dead master is only replaced after {} s (max_down_time), because there were \
-             {FLAPPING_FAILOVERS} failovers within {} s",
-            policy.max_down_time.as_secs_f64(),
-            policy.flapping_window.as_secs_f64()
-        ))
+    pub(crate) fn describe_flapping(&self) -> Option<String> {
+        let (times, policy) = (&self.failovers.0, &self.policy);
+        let until = *times.values().min()? + policy.flapping_window;
+        (times.len() >= FLAPPING_FAILOVERS && self.now < until).then(|| {
+            format!(
+                "until {until} a dead master is only replaced after {} s (max_down_time), because there were \
+                 {FLAPPING_FAILOVERS} failovers within {} s",
+                policy.max_down_time.as_secs_f64(),
+                policy.flapping_window.as_secs_f64()
+            )
+        })
     }
 
-    /// Until when, and why, a master that is dead since `sign` is not replaced yet because of the failovers before.
-    pub(super) fn delay(
-        &self,
-        now: Time,
-        policy: &Policy,
-        death: Death,
-        sign: Time,
-    ) -> Option<(Time, String)> {
-        if death == Death::Emptied {
+    /// Until when and why earlier failovers delay the replacement of a master that has been dead since `sign`.
+    pub(crate) fn failover_delay(&self, death: Death, sign: Time) -> Option<(Time, String)> {
+        let (now, policy, flapping) = (self.now, &self.policy, self.describe_flapping());
+        let may_be_alive = match death {
             // Its replicas are wiped within a second: there is nothing left to wait for.
-            return None;
+            Death::Emptied => return None,
+            Death::Refusing | Death::Loading => false,
+            Death::Hung => true,
+            // In a group that flaps the cooldown stays: the wait for a restart would count from `sign`, which may be long
+            // before the crash.
+            Death::Unreachable => flapping.is_some() || !self.is_crash_reported(),
+        };
+        let down_at = sign + policy.max_down_time;
+        if now < down_at && flapping.is_some() {
+            return Some(down_at).zip(flapping);
         }
-        let patient = sign + policy.max_down_time;
-        if now < patient
-            && let Some(why) = self.describe_flapping(now, policy)
-        {
-            return Some((patient, why));
-        }
-        match death {
-            Death::Refusing | Death::Loading | Death::Emptied => None,
-            Death::Hung | Death::Unreachable => {
-                let last = self.0.values().max()?;
-                let until = *last + policy.cooldown;
-                (now < until).then(|| {
-                    let why = format!(
-                        "the last failover was less than {} s ago (cooldown): a silent master is not replaced before \
-                         {until}, but one that refuses connections is",
-                        policy.cooldown.as_secs_f64()
-                    );
-                    (until, why)
-                })
-            }
-        }
+        let until = *self.failovers.0.values().max()? + policy.cooldown;
+        (may_be_alive && now < until).then(|| {
+            let why = format!(
+                "the last failover was less than {} s ago (cooldown): a silent master is not replaced before {until}, but one \
+                 that refuses connections is",
+                policy.cooldown.as_secs_f64()
+            );
+            (until, why)
+        })
     }
 }

@@ -17,7 +17,7 @@ use crate::addr::Addr;
 use crate::instance::{Facts, Link, Role};
 use crate::mutation::Mutation;
 use crate::time::Time;
-use crate::view::State;
+use crate::view::{Death, State};
 use crate::watch::Watch;
 
 mod dump;
@@ -57,8 +57,11 @@ impl See<'_> {
         let reported = || {
             // This node may have lost its path to the master, and not have noticed yet.
             let read_at = self.master_facts().map(|facts| facts.asked_at);
-            let is_newer = self.term.seen_emptied_at(self.now, &self.policy, master) > read_at;
-            is_newer.then_some(&Restarted::Emptied)
+            let mut newer =
+                self.reports_on_master().filter(|report| Some(report.asked_at) > read_at);
+            newer
+                .any(|report| report.death_of(master) == Some(Death::Emptied))
+                .then_some(&Restarted::Emptied)
         };
         self.reign.restarted().or_else(reported)?.describe(master)
     }

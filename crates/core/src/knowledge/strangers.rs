@@ -158,7 +158,7 @@ impl See<'_> {
         let recorded = elsewhere.filter(|facts| facts.run_id == self.record.master_run_id);
         // The newest reading may carry an older count than that of another node.
         let counted = recorded.and_then(|newest| {
-            let readings = self.term.readings(self.now, &self.policy, &self.record.master);
+            let readings = self.peer_readings(&self.record.master);
             let same = readings.filter(|(_, facts)| same_process(facts, newest));
             same.filter_map(|(_, facts)| facts.keys)
                 .max()

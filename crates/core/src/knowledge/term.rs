@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::See;
 use crate::addr::Addr;
 use crate::event::{Sight, Testimony};
 use crate::instance::Facts;
@@ -88,46 +89,6 @@ impl Term {
         self.reports.values().all(|report| report.dead.is_some())
     }
 
-    /// Whether another node reports that the process of this master has ended.
-    pub(crate) fn has_seen_crash(&self, now: Time, policy: &Policy, master: &Addr) -> bool {
-        self.reports_on(now, policy, master).any(|report| {
-            matches!(report.dead, Some(Death::Refusing | Death::Loading | Death::Emptied))
-        })
-    }
-
-    /// When another node was last asked, and answered that this master has restarted without its data.
-    pub(super) fn seen_emptied_at(
-        &self,
-        now: Time,
-        policy: &Policy,
-        master: &Addr,
-    ) -> Option<Time> {
-        let reports = self.reports_on(now, policy, master);
-        reports
-            .filter(|report| report.dead == Some(Death::Emptied))
-            .map(|report| report.asked_at)
-            .max()
-    }
-
-    /// The fresh reports of the nodes that have this master in their record.
-    pub(crate) fn reports_on(
-        &self,
-        now: Time,
-        policy: &Policy,
-        master: &Addr,
-    ) -> impl Iterator<Item = &PeerReport> {
-        self.reports
-            .values()
-            .filter(move |report| report.master == *master && report.is_fresh(now, policy))
-    }
-
-    /// Whether an instance refuses another node, and answered it less than `max_down_time` ago.
-    pub(crate) fn has_new_refusal(&self, now: Time, policy: &Policy, addr: &Addr) -> bool {
-        self.views(now, addr).any(|view| {
-            view.how == How::Refusing && view.age_ms < whole_millis(policy.max_down_time)
-        })
-    }
-
     /// The longest [`PeerReport::round_trip`] of the nodes that see the master dead.
     pub(crate) fn slowest_vote(&self) -> Duration {
         let votes = self.reports.values().filter(|report| report.dead.is_some());
@@ -149,48 +110,54 @@ impl Term {
     pub(crate) fn report(&self, node: &NodeId) -> Option<&PeerReport> {
         self.reports.get(node)
     }
+}
+
+impl See<'_> {
+    /// The fresh reports of the nodes that have the same master in their record.
+    pub(crate) fn reports_on_master(&self) -> impl Iterator<Item = &PeerReport> {
+        let reports = self.term.reports.values();
+        reports.filter(|report| report.master == self.record.master && report.is_fresh(self))
+    }
+
+    /// Whether another node reports that the process of the master has ended.
+    pub(crate) fn is_crash_reported(&self) -> bool {
+        let mut deaths = self.reports_on_master().filter_map(|report| report.dead);
+        deaths.any(|death| matches!(death, Death::Refusing | Death::Loading | Death::Emptied))
+    }
+
+    /// Whether the master refuses another node, and answered it less than `max_down_time` ago.
+    pub(crate) fn is_new_refusal_reported(&self) -> bool {
+        let recent_ms = whole_millis(self.policy.max_down_time);
+        let mut views = self.peer_views(&self.record.master);
+        views.any(|view| view.how == How::Refusing && view.age_ms < recent_ms)
+    }
 
     /// The newest facts of an instance that another node reaches, and which node.
-    pub(crate) fn facts(
-        &self,
-        now: Time,
-        policy: &Policy,
-        addr: &Addr,
-    ) -> Option<(&NodeId, &Facts)> {
-        self.readings(now, policy, addr).max_by_key(|(_, facts)| facts.asked_at)
+    pub(crate) fn peer_facts(&self, addr: &Addr) -> Option<(&NodeId, &Facts)> {
+        self.peer_readings(addr).max_by_key(|(_, facts)| facts.asked_at)
     }
 
     /// The facts of an instance from each node that reaches it.
-    pub(super) fn readings<'a>(
-        &'a self,
-        now: Time,
-        policy: &Policy,
-        addr: &Addr,
-    ) -> impl Iterator<Item = (&'a NodeId, &'a Facts)> {
-        let up = self.fresh_sights(now, policy, addr).filter(|(_, sight)| sight.state == State::Up);
+    pub(super) fn peer_readings(&self, addr: &Addr) -> impl Iterator<Item = (&NodeId, &Facts)> {
+        let up = self.peer_sights(addr).filter(|(_, sight)| sight.state == State::Up);
         up.filter_map(|(node, sight)| Some((node, &*sight.facts.as_ref()?.0)))
     }
 
     /// What the other nodes see of an instance, by their fresh reports.
-    pub(super) fn fresh_sights<'a>(
-        &'a self,
-        now: Time,
-        policy: &Policy,
-        addr: &Addr,
-    ) -> impl Iterator<Item = (&'a NodeId, &'a Sight)> {
-        self.reports.iter().filter_map(move |(node, report)| {
+    pub(super) fn peer_sights(&self, addr: &Addr) -> impl Iterator<Item = (&NodeId, &Sight)> {
+        self.term.reports.iter().filter_map(move |(node, report)| {
             // A hint outdates the vote of a node, but not what it has read.
-            let is_fresh = now.since(report.answered_at) + report.took <= policy.testimony_age_max;
+            let age = self.now.since(report.answered_at) + report.took;
             let sight = report.sights.get(addr)?;
-            is_fresh.then_some((node, sight))
+            (age <= self.policy.testimony_age_max).then_some((node, sight))
         })
     }
 
     /// What the other nodes said of an instance when they were asked last, for people.
-    pub(crate) fn views(&self, now: Time, addr: &Addr) -> impl Iterator<Item = NodeView> {
-        self.reports.iter().filter_map(move |(node, report)| {
+    pub(crate) fn peer_views(&self, addr: &Addr) -> impl Iterator<Item = NodeView> {
+        self.term.reports.iter().filter_map(move |(node, report)| {
             let Sight { state, how, age_ms, .. } = *report.sights.get(addr)?;
-            let age_ms = age_ms.saturating_add(whole_millis(now.since(report.answered_at)));
+            let age_ms = age_ms.saturating_add(whole_millis(self.now.since(report.answered_at)));
             Some(NodeView { node: node.clone(), state, how, age_ms })
         })
     }
@@ -212,8 +179,9 @@ impl PeerReport {
         self.asked_at == Time::ZERO
     }
 
-    pub(crate) fn is_fresh(&self, now: Time, policy: &Policy) -> bool {
-        now.since(self.asked_at) <= policy.testimony_age_max || policy.has(Mutation::StaleVotes)
+    pub(crate) fn is_fresh(&self, see: &See<'_>) -> bool {
+        see.now.since(self.asked_at) <= see.policy.testimony_age_max
+            || see.policy.has(Mutation::StaleVotes)
     }
 
     /// When to ask again, so that the next answer arrives before this one expires.

@@ -66,7 +66,7 @@ impl See<'_> {
     /// The report of a node, if it was asked at `since` or later and is still fresh.
     fn report_since(&self, node: &NodeId, since: Time) -> Option<&PeerReport> {
         let report = self.term.report(node)?;
-        (report.asked_at >= since && report.is_fresh(self.now, &self.policy)).then_some(report)
+        (report.asked_at >= since && report.is_fresh(self)).then_some(report)
     }
 
     /// Whether another node has read the recorded master as a master since `since`, and too few vote against it.

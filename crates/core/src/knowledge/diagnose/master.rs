@@ -19,9 +19,9 @@ impl See<'_> {
         dissent: Option<&Dissent>,
     ) -> DiagnosisWithReason {
         let died = self.describe_death(death);
-        let answering = self.others().any(|(addr, watch)| {
-            watch.state() == State::Up || self.term.facts(self.now, &self.policy, addr).is_some()
-        });
+        let answering = self
+            .others()
+            .any(|(addr, watch)| watch.state() == State::Up || self.peer_facts(addr).is_some());
         match dissent {
             // The others may see the group, and this node is the one that is cut off.
             Some(Dissent::Contradicted(why)) => {
@@ -49,7 +49,7 @@ impl See<'_> {
             return (Diagnosis::NoEligibleReplica, why);
         }
         let sign = watch.trouble_since().unwrap_or(watch.since());
-        let is_flapping = self.failovers.is_flapping(self.now, &self.policy);
+        let is_flapping = self.describe_flapping().is_some();
         match self.failover_delay(death, sign) {
             Some((_, why)) if is_flapping && self.now < sign + self.policy.max_down_time => {
                 (Diagnosis::Flapping, format!("{died}; {why}"))

@@ -90,13 +90,10 @@ fn read<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> 
     let away = contest.watches.get(addr).filter(|watch| is_needed && watch.is_out_of_reach());
     // Readings of other nodes from before this node lost the instance do not show that they still reach it.
     let read_after = away.and_then(Watch::trouble_since).max(contest.read_after);
-    let borrowed =
-        contest.term.facts(contest.now, &contest.policy, addr).map(|(_, facts)| facts).filter(
-            |facts| away.is_some() && read_after.is_none_or(|after| facts.asked_at >= after),
-        );
+    let borrowed = contest.peer_facts(addr).filter(|_| away.is_some());
     match borrowed {
-        Some(facts) => Ok(facts),
-        None => read_here(contest, addr),
+        Some((_, facts)) if Some(facts.asked_at) >= read_after => Ok(facts),
+        Some(_) | None => read_here(contest, addr),
     }
 }
 

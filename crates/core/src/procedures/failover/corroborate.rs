@@ -81,7 +81,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
     let links_count = death == Death::Refusing || see.may_serve_others(death);
     let is_new_refusal = match death == Death::Refusing {
         true => now < sign + policy.max_down_time,
-        false => see.term.has_new_refusal(now, policy, &see.record.master),
+        false => see.is_new_refusal_reported(),
     };
     let (mut ask, mut dissent, mut silent) = (Vec::new(), None, Vec::new());
     for (addr, watch) in see.others() {
@@ -166,7 +166,7 @@ fn has_time_to_answer(evidence: &Evidence<'_>, addr: &Addr, watch: &Watch) -> bo
 /// is overdue.
 fn answers_other_nodes(evidence: &Evidence<'_>, addr: &Addr, watch: &Watch) -> bool {
     let Evidence { see, asked_at, .. } = *evidence;
-    let theirs = see.term.facts(see.now, &see.policy, addr);
+    let theirs = see.peer_facts(addr);
     watch.waits_since().is_some() && theirs.is_some_and(|(_, facts)| facts.asked_at >= asked_at)
 }
 

@@ -34,8 +34,9 @@ impl Reunion {
         seen: SeenDeath,
         has_votes: bool,
     ) -> Option<Time> {
-        let has_crashed = see.term.has_seen_crash(see.now, &see.policy, &see.record.master);
-        let master = see.master().filter(|_| see.may_serve_others(seen.death) && !has_crashed)?;
+        let master = see
+            .master()
+            .filter(|_| see.may_serve_others(seen.death) && !see.is_crash_reported())?;
         let has_replica = see.others().any(|(addr, _)| see.serves(addr));
         if has_votes && has_replica {
             self.complete_at = see.now;
