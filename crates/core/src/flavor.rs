@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::named::named_enum;
+use crate::sentence::counted;
 
 named_enum! {
     /// Which kind of server an instance is. Decided by what it answers, never by a name it was given.
@@ -68,15 +69,6 @@ impl Manners {
     /// How much of this growth of an offset may be writes. No write is as short as one ping; a small one is as long as two.
     pub(crate) fn possibly_written(&self, grown: u64) -> u64 {
         if self.pings_in(grown) == Some(1) { 0 } else { grown }
-    }
-}
-
-/// A number with its unit, which is given in the plural.
-pub(crate) fn counted(count: u64, unit: &str) -> String {
-    match (count, unit) {
-        (1, "log entries") => "1 log entry".to_owned(),
-        (1, _) => format!("1 {}", unit.trim_end_matches('s')),
-        _ => format!("{count} {unit}"),
     }
 }
 

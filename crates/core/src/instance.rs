@@ -238,8 +238,7 @@ impl Facts {
     /// Whether it is an empty replica that is loading a full copy or waiting for its first one, and whose process would exit
     /// if it received a command now.
     pub fn reads_copy(&self) -> bool {
-        let copies = self.is_syncing();
-        copies && self.offset == 0 && self.flavor.manners().dies_copying
+        self.is_syncing() && self.offset == 0 && self.flavor.manners().dies_copying
     }
 
     /// Whether it is a replica that may have deleted its data for a full copy, and then failed to load that. It still reports
@@ -269,8 +268,7 @@ impl Facts {
 
     /// The number of writes it holds, for servers that count every write and include the count in a full copy.
     pub fn writes_counted(&self) -> Option<u64> {
-        let copying = self.is_syncing();
-        Some(self.offset).filter(|_| self.flavor.manners().counts_alone && !copying)
+        Some(self.offset).filter(|_| self.flavor.manners().counts_alone && !self.is_syncing())
     }
 
     /// Whether the earlier data was replaced, and not merely extended.
@@ -298,13 +296,7 @@ impl Facts {
     /// Whether it is a replica that cannot be promoted in any case, because it has no data until its full copy is complete. Its
     /// master would wait for it during the copy.
     pub(crate) fn has_no_data(&self) -> bool {
-        match self.role {
-            Role::Replica { link: Link::Syncing | Link::Down { since_secs: None }, .. } => true,
-            Role::Replica {
-                link: Link::Up { .. } | Link::Down { since_secs: Some(_) }, ..
-            }
-            | Role::Master { .. } => false,
-        }
+        !self.is_master() && !self.was_linked()
     }
 }
 

@@ -203,6 +203,11 @@ impl Knowledge {
         self.watches.except(&self.record.master)
     }
 
+    /// The addresses of these instances.
+    pub(crate) fn other_addrs(&self) -> impl Iterator<Item = &Addr> {
+        self.others().map(|(addr, _)| addr)
+    }
+
     /// How the servers of this group behave. The record knows it once a master answered; before that any instance that
     /// answered tells, and before that they count as Redis.
     pub(crate) fn manners(&self) -> Manners {
@@ -235,6 +240,18 @@ impl Knowledge {
             steps: Vec::new(),
             ranking: Vec::new(),
         }
+    }
+
+    /// The history entry for what has just happened to an instance.
+    pub(crate) fn replica_event(
+        &self,
+        now: Time,
+        me: &NodeId,
+        addr: &Addr,
+        reason: String,
+    ) -> HistoryEntry {
+        let history = self.history(now, me, Kind::ReplicaEvent, reason).ended(now, Outcome::Done);
+        HistoryEntry { old_master: addr.clone(), ..history }
     }
 }
 

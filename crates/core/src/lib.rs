@@ -77,6 +77,7 @@ mod sample;
 mod schedule;
 #[cfg(feature = "schema")]
 mod schema;
+mod sentence;
 pub mod time;
 pub mod view;
 pub mod watch;

@@ -13,7 +13,7 @@ use crate::knowledge::term::PeerReport;
 use crate::knowledge::{Knowledge, See};
 use crate::limits::DENSE_INSTANCES_MAX;
 use crate::node::{Leadership, NodeId};
-use crate::record::{Phase, Revision, Saga, Status};
+use crate::record::{Revision, Status};
 use crate::time::Time;
 use crate::view::How;
 use crate::watch::{Death, Watch};
@@ -129,8 +129,7 @@ impl Group {
 
     /// Whether a new master is chosen, and not recorded yet.
     pub(crate) fn is_changing_master(&self) -> bool {
-        let is_open = |saga: &Saga| saga.history.kind.promotes() && saga.phase != Phase::Promoted;
-        self.lead.failover.is_vetting() || self.entry().saga.as_ref().is_some_and(is_open)
+        self.lead.failover.is_vetting() || self.entry().awaits_new_master()
     }
 
     fn reported_at(&self) -> Option<Time> {

@@ -119,8 +119,7 @@ pub(super) fn of_master(
         format!(
             "{new} was made the master by hand in place of {old}, and is the recorded one since epoch {epoch}"
         )
-    } else if let Some(saga) = see.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted)
-    {
+    } else if let Some(saga) = see.record.promoted() {
         let ms = duration_ms(&saga.history);
         format!(
             "{new} is the master since epoch {epoch}, verified and recorded; it was promoted {ms:.1} ms after the first sign, \

@@ -8,7 +8,7 @@ use crate::event::{Refusal, RefusalCode, RequestId, Tunable};
 use crate::node::NodeId;
 use crate::policy::Policy;
 use crate::procedures::request::RequestedChange;
-use crate::record::{GivenRule, GroupEntry, HistoryEntry, Kept, Kind, Outcome, Status};
+use crate::record::{GivenRule, GroupEntry, HistoryEntry, Kept, Status};
 use crate::time::Time;
 
 impl Group {
@@ -149,7 +149,7 @@ impl Group {
             );
             return Err((RefusalCode::Refused, why));
         }
-        let reason = match entry.instances.get(addr).and_then(|known| known.fenced.as_ref()) {
+        let reason = match entry.fenced(addr) {
             None => format!("{addr} was forgotten on request"),
             Some(fenced) => format!(
                 "{addr} was forgotten on request; its min-replicas-to-write remains {}, and was {} before redis-failover set it",
@@ -170,9 +170,7 @@ impl Group {
         let mut entry = self.knowledge.record.draft();
         entry.instances.remove(addr);
         entry.history_next += 1;
-        let history =
-            self.knowledge.history(now, me, Kind::ReplicaEvent, reason).ended(now, Outcome::Done);
-        (entry, HistoryEntry { old_master: addr.clone(), ..history })
+        (entry, self.knowledge.replica_event(now, me, addr, reason))
     }
 
     /// The entry to commit for a request to remove the group; `None`: it is removed at once, because no setting has to be

@@ -7,7 +7,7 @@ use super::See;
 use crate::action::Keep;
 use crate::addr::Addr;
 use crate::instance::Facts;
-use crate::record::{FullCopy, GroupEntry, Phase};
+use crate::record::{FullCopy, GroupEntry};
 use crate::time::Time;
 use crate::watch::Watch;
 
@@ -17,8 +17,7 @@ impl See<'_> {
         if self.manners().finds_common {
             return Keep::Common;
         }
-        let saga = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted);
-        match (self.copy_state(addr), saga.and_then(|saga| saga.promoted_at)) {
+        match (self.copy_state(addr), self.record.promoted().and_then(|saga| saga.promoted_at)) {
             (Some(FullCopy::Parted), _) => {
                 Keep::UpTo(self.master_facts().map_or(0, |facts| facts.offset))
             }

@@ -77,7 +77,7 @@ impl See<'_> {
     /// A replica that has received data from the master after `since`, and too recently to count it as silent.
     pub(crate) fn replica_with_news(&self, since: Time) -> Option<&Addr> {
         let since = since.max(self.now - self.silence_max());
-        self.others().map(|(addr, _)| addr).find(|addr| {
+        self.other_addrs().find(|addr| {
             let is_linked = |facts: &Facts| facts.link_up() && self.follows_recorded(addr, facts);
             self.current(addr).is_some_and(is_linked) && self.heard_master_at(addr) > Some(since)
         })

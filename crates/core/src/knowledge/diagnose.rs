@@ -10,6 +10,7 @@ use super::conclusion::Dissent;
 use super::context::Context;
 use super::diagnosis::Diagnosis;
 use super::elect::{describe_drawbacks, judge};
+use crate::sentence::list;
 use crate::time::ago;
 use crate::view::{How, State};
 use crate::watch::{Death, Watch};
@@ -109,13 +110,12 @@ impl See<'_> {
             quorum => quorum.ok().filter(|_| !absent.is_empty())?,
         };
         let there = voters.iter().filter(|node| !absent.contains(node)).count();
-        let names: Vec<String> = absent.iter().map(ToString::to_string).collect();
+        let names = list(absent, " and ")?;
         (there < quorum).then(|| {
             format!(
-                "too few nodes are running and reachable ({there} of {}): {quorum} must agree that a master is dead; start {}, \
+                "too few nodes are running and reachable ({there} of {}): {quorum} must agree that a master is dead; start {names}, \
                  or remove nodes that are gone for good with DELETE /v1/cluster/members/ADDRESS",
-                voters.len(),
-                names.join(" and ")
+                voters.len()
             )
         })
     }
@@ -145,17 +145,16 @@ impl See<'_> {
             count => format!("the master {master} answers and {count} of its replicas follow it"),
         };
         let contest = self.contest_since_trouble();
-        for (addr, _) in self.others() {
+        for addr in self.other_addrs() {
             let Ok(facts) = judge(&contest, addr) else { continue };
             if let Some(poor) = describe_drawbacks(&contest, addr, facts) {
                 reason = format!("{reason}; {poor}");
             }
         }
         let down = self.others().filter(|(_, watch)| watch.state() == State::Down);
-        let down: Vec<String> = down
-            .map(|(addr, watch)| format!("{addr} has been down since {}", watch.since()))
-            .collect();
-        if down.is_empty() { reason } else { format!("{reason}; {}", down.join(", ")) }
+        let down =
+            down.map(|(addr, watch)| format!("{addr} has been down since {}", watch.since()));
+        list(down, ", ").map(|down| format!("{reason}; {down}")).unwrap_or(reason)
     }
 
     /// Why each instance but the master could not be promoted, as one list; `None` if one could.

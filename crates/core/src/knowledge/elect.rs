@@ -6,16 +6,16 @@ use super::See;
 use super::contest::Contest;
 use super::lineage::{extent_in, has_unchecked_restart, history_age, lineage};
 use crate::addr::Addr;
-use crate::flavor::counted;
 use crate::instance::{Facts, ReplicationId};
 use crate::mutation::Mutation;
 use crate::record::RankedCandidate;
+use crate::sentence::{counted, list};
 use crate::view::State;
 
 mod drawbacks;
 mod judge;
 
-pub(crate) use drawbacks::{Drawback, describe_drawbacks, drawbacks, less_memory, size};
+pub(crate) use drawbacks::{Drawback, describe_drawbacks, drawbacks, less_memory};
 pub(crate) use judge::{IN_CLUSTER_MODE, judge, judge_heir};
 
 impl See<'_> {
@@ -79,7 +79,7 @@ impl Election {
             let why = place.refused.clone().or_else(|| objection(&place.addr))?;
             Some(format!("{} {why}", place.addr))
         });
-        reasons.reduce(|list, next| format!("{list}; {next}"))
+        list(reasons, "; ")
     }
 }
 
@@ -196,7 +196,7 @@ fn remark(contest: &Contest<'_>, chosen: &Eligible<'_>, first: &Eligible<'_>) ->
     let lead = (chosen.addr != first.addr).then(|| chosen.describe_lead(first));
     let poor = describe_drawbacks(contest, chosen.addr, chosen.facts);
     let poor = poor.map(|poor| format!("{poor}, but no better replica is as advanced"));
-    lead.into_iter().chain(poor).reduce(|lead, poor| format!("{lead}; {poor}"))
+    list(lead.into_iter().chain(poor), "; ")
 }
 
 #[cfg(test)]

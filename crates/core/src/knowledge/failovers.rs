@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::See;
 use crate::node::NodeId;
-use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Phase};
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome};
 use crate::time::Time;
 use crate::watch::Death;
 
@@ -48,8 +48,7 @@ impl RecentFailovers {
                 clock_errors.entry(&done.leader).or_insert(now.since(at).min(CLOCK_ERROR_MAX));
             self.note_failover(done.epoch, (at + *error).min(now));
         }
-        let open = entry.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted);
-        if let Some(saga) = open.filter(|saga| saga.history.kind == Kind::Failover) {
+        if let Some(saga) = entry.promoted().filter(|saga| saga.history.kind == Kind::Failover) {
             self.note_failover(saga.history.epoch, now);
         }
     }

@@ -4,6 +4,7 @@ use super::See;
 use crate::addr::Addr;
 use crate::instance::{Facts, Fence, MinReplicas};
 use crate::record::{Fenced, GroupEntry, Kept, Phase};
+use crate::sentence::list;
 
 impl MinReplicas {
     /// The same setting, lowered so that it stops no master.
@@ -13,9 +14,14 @@ impl MinReplicas {
 }
 
 impl GroupEntry {
+    /// What was decided about the setting of an instance.
+    pub(crate) fn fenced(&self, addr: &Addr) -> Option<&Fenced> {
+        self.instances.get(addr)?.fenced.as_ref()
+    }
+
     /// The setting that was decided for an instance.
     pub(crate) fn fence_for(&self, addr: &Addr) -> Option<MinReplicas> {
-        Some(self.instances.get(addr)?.fenced.as_ref()?.set)
+        Some(self.fenced(addr)?.set)
     }
 }
 
@@ -109,7 +115,7 @@ impl See<'_> {
                 Kept::Written | Kept::Unknown => None,
             }
         });
-        let lost = lost.reduce(|list, next| format!("{list}, {next}"))?;
+        let lost = list(lost, ", ")?;
         Some(format!(
             "fencing does not survive a restart of {lost}: start it with a configuration file that it may write"
         ))

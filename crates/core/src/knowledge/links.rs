@@ -12,6 +12,7 @@ use super::lineage::has_unchecked_restart;
 use super::{Knowledge, See};
 use crate::addr::Addr;
 use crate::instance::{Facts, Link, ReplicationId, Role};
+use crate::sentence::list;
 use crate::view::{How, State};
 use crate::watch::Watch;
 
@@ -162,11 +163,9 @@ impl See<'_> {
             let is_replica = self.record.is_attached(addr) && self.is_ours(addr);
             is_replica && self.watches.current(addr).is_some_and(|facts| !is_linked(facts))
         };
-        let addrs = self.others().map(|(addr, _)| addr).filter(is_unlinked);
-        let addrs: Vec<String> = addrs.map(Addr::to_string).collect();
+        let addrs: Vec<&Addr> = self.other_addrs().filter(is_unlinked).collect();
         let verb = if addrs.len() == 1 { "has" } else { "have" };
-        (!addrs.is_empty())
-            .then(|| format!("{} {verb} no link to the new master yet", addrs.join(", ")))
+        Some(format!("{} {verb} no link to the new master yet", list(addrs, ", ")?))
     }
 
     /// Names a replica that was pointed at the new master, and has had the time to connect or to begin a copy.

@@ -210,11 +210,25 @@ impl GroupEntry {
         }
     }
 
+    /// The open change, if it is to give the group another master.
+    pub(crate) fn promotion(&self) -> Option<&Saga> {
+        self.saga.as_ref().filter(|saga| saga.history.kind.promotes())
+    }
+
+    /// Whether a new master is decided, and not recorded yet.
+    pub(crate) fn awaits_new_master(&self) -> bool {
+        self.promotion().is_some() && self.promoted().is_none()
+    }
+
+    /// The open change, if its new master is recorded and only the replicas are left.
+    pub(crate) fn promoted(&self) -> Option<&Saga> {
+        self.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted)
+    }
+
     /// Whether a decision of this program explains that an instance is a master.
     pub(crate) fn may_have_promoted(&self, addr: &Addr) -> bool {
-        let saga = self.saga.as_ref().filter(|saga| saga.history.kind.promotes());
         *addr == self.master
-            || saga.is_some_and(|saga| saga.target == *addr)
+            || self.promotion().is_some_and(|saga| saga.target == *addr)
             || self.instances.get(addr).is_some_and(|known| known.abandoned.is_some())
     }
 

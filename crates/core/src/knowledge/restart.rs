@@ -304,7 +304,7 @@ impl See<'_> {
     /// together with the recorded one.
     fn has_another_master(&self) -> bool {
         let by_old_file = self.follows_by_old_file();
-        let mut masters = self.others().filter_map(|(addr, _)| self.watches.current_master(addr));
+        let mut masters = self.other_addrs().filter_map(|addr| self.watches.current_master(addr));
         masters.any(|facts| !by_old_file || self.is_heir(facts))
     }
 

@@ -191,7 +191,7 @@ impl See<'_> {
             // The record has no marks, but one of the replicas has the same.
             None => {
                 self.record.master.is_loopback()
-                    && self.others().any(|(addr, _)| self.is_the_master_itself(addr))
+                    && self.other_addrs().any(|addr| self.is_the_master_itself(addr))
             }
         };
         is_other

@@ -21,7 +21,7 @@ impl<'a> Plan<'a> {
 
     /// Probes all instances except the master at `at`, unless they were probed since now.
     pub(crate) fn ask_replicas(&mut self, at: Time) {
-        for (addr, _) in self.see.others() {
+        for addr in self.see.other_addrs() {
             self.ask_at(addr, at, self.see.now);
         }
     }

@@ -18,6 +18,7 @@ use crate::limits::FENCE_REPLICAS;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Fenced, GroupEntry, HistoryEntry, Kept, Kind, Known, Outcome};
+use crate::sentence::list;
 use crate::time::Time;
 use crate::view::State;
 
@@ -161,19 +162,15 @@ fn confirm_replicas_lost(plan: &mut Plan<'_>) -> Option<String> {
     }
     // An earlier report of the master may be about a replica that is only slow.
     plan.read(master, at)?;
-    let lost: Vec<Addr> = see
-        .others()
-        .map(|(addr, _)| addr)
-        .filter(|addr| may_be_replica(see, addr))
-        .cloned()
-        .collect();
+    let lost: Vec<Addr> =
+        see.other_addrs().filter(|addr| may_be_replica(see, addr)).cloned().collect();
     if !plan.voters_see_lost(at, &lost) {
         return None;
     }
-    let lost = match lost.iter().map(ToString::to_string).collect::<Vec<_>>().as_slice() {
+    let lost = match lost.as_slice() {
         [] => "no replica is known".to_owned(),
         [one] => format!("its last replica {one} is down or needs a full copy"),
-        all => format!("its replicas {} are down or need full copies", all.join(", ")),
+        all => format!("its replicas {} are down or need full copies", list(all, ", ")?),
     };
     Some(format!(
         "min-replicas-to-write of {master} is lowered to 0, because {lost} and otherwise all writes would be refused"

@@ -10,7 +10,7 @@ use crate::knowledge::lineage::{is_emptied_copy, is_foreign_history, newest_sinc
 use crate::knowledge::virtual_address::VirtualAddress;
 use crate::limits::LINEAGE_MAX;
 use crate::plan::Plan;
-use crate::record::{FullCopy, GroupEntry, HistoryEntry, Kind, Outcome};
+use crate::record::{FullCopy, GroupEntry};
 use crate::watch::Watch;
 
 mod copies;
@@ -89,8 +89,7 @@ pub(crate) fn learn_virtual_address(plan: &mut Plan<'_>) -> bool {
     };
     let what = format!("{addr} leads to {leads_to} now");
     let reason = format!("{what}; the server that was behind it {result}");
-    let history = see.new_history(Kind::ReplicaEvent, reason).ended(see.now, Outcome::Done);
-    plan.propose(what, entry, Some(HistoryEntry { old_master: addr.clone(), ..history }));
+    plan.propose(what, entry, Some(see.replica_event(see.now, see.ctx.me, addr, reason)));
     true
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::addr::Addr;
 use crate::knowledge::See;
 use crate::plan::Plan;
-use crate::record::{HistoryEntry, Kind, Outcome, Trouble};
+use crate::record::Trouble;
 use crate::time::{Time, ago};
 use crate::view::State;
 use crate::watch::Watch;
@@ -62,13 +62,10 @@ impl ReplicaReports {
             }
         };
         let what = format!("a replica of {}: {reason}", see.name);
-        let history = HistoryEntry {
-            old_master: addr.clone(),
-            ..see.new_history(Kind::ReplicaEvent, reason)
-        };
+
         let mut entry = see.record.draft();
         entry.edit(addr, |known| known.trouble = trouble);
-        plan.propose(what, entry, Some(history.ended(see.now, Outcome::Done)));
+        plan.propose(what, entry, Some(see.replica_event(see.now, see.ctx.me, addr, reason)));
     }
 
     /// Forgets the instances that have left the group.

@@ -4,9 +4,10 @@ use super::DiagnosisWithReason;
 use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::diagnosis::Diagnosis;
-use crate::knowledge::elect::{IN_CLUSTER_MODE, size};
+use crate::knowledge::elect::IN_CLUSTER_MODE;
 use crate::knowledge::reign::Restarted;
 use crate::record::Phase;
+use crate::sentence::size;
 use crate::view::State;
 use crate::watch::{Death, Watch};
 
@@ -61,8 +62,7 @@ impl See<'_> {
 
     /// Whether the elected process answers as a master, which the record does not say yet.
     fn is_candidate_promoted(&self) -> bool {
-        let saga = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Decided);
-        saga.filter(|saga| saga.history.kind.promotes()).is_some_and(|saga| {
+        self.record.promotion().filter(|saga| saga.phase == Phase::Decided).is_some_and(|saga| {
             let facts = self.watches.current_master(&saga.target);
             facts.is_some_and(|facts| facts.run_id == saga.target_run_id)
         })
@@ -94,7 +94,7 @@ impl See<'_> {
             let why = format!("the recorded master {master} is a replica of {of}");
             return Some((Diagnosis::MasterBecameReplica, why));
         }
-        if let Some(saga) = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted) {
+        if let Some(saga) = self.record.promoted() {
             if let Some(why) = self.describe_stuck_change() {
                 return Some((Diagnosis::ReplicationBroken, why));
             }

@@ -6,6 +6,7 @@ use crate::formats::refuses_copy;
 use crate::instance::{Facts, Memory};
 use crate::knowledge::contest::Contest;
 use crate::mutation::Mutation;
+use crate::sentence::{list, size};
 
 /// Why an instance would be a poor master.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,8 +28,8 @@ impl Drawback {
                 if memory.evicts { "delete keys" } else { "refuse writes" }
             ),
             Self::Unreadable { by, version } => {
-                let by: Vec<String> = by.iter().map(Addr::to_string).collect();
-                format!("runs {version}, and {} cannot read a full copy of its data", by.join(", "))
+                let by = list(by, ", ").unwrap_or_default();
+                format!("runs {version}, and {by} cannot read a full copy of its data")
             }
         }
     }
@@ -59,8 +60,8 @@ pub(crate) fn describe_drawbacks(
     addr: &Addr,
     facts: &Facts,
 ) -> Option<String> {
-    let all: Vec<String> = drawbacks(contest, addr, facts).iter().map(Drawback::describe).collect();
-    (!all.is_empty()).then(|| format!("{addr} {}", all.join(", and ")))
+    let all = list(drawbacks(contest, addr, facts).iter().map(Drawback::describe), ", and ")?;
+    Some(format!("{addr} {all}"))
 }
 
 /// Whether an instance has a lower memory limit than the master, and how much the master uses: `None` where either is not
@@ -92,16 +93,4 @@ fn cannot_read<'a>(
         let refuses = || watch.facts().is_some_and(|theirs| refuses_copy(theirs, facts));
         (other != addr && attached && refuses()).then_some(other)
     })
-}
-
-/// A number of bytes in human-readable form.
-pub(crate) fn size(bytes: u64) -> String {
-    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
-    let mut size = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while size >= 1024.0 && unit + 1 < UNITS.len() {
-        size /= 1024.0;
-        unit += 1;
-    }
-    format!("{size:.1} {}", UNITS[unit])
 }

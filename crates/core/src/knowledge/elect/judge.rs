@@ -174,8 +174,7 @@ fn lacks_most_writes(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool 
 /// Whether an instance is a master because it was elected, and the record does not say so yet. It follows no master any
 /// more, and has no history by which it could be recognised.
 fn is_being_promoted(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
-    let saga = contest.record.saga.as_ref().filter(|saga| saga.target == *addr);
-    let elected = saga.is_some_and(|saga| saga.history.kind.promotes());
+    let elected = contest.record.promotion().is_some_and(|saga| saga.target == *addr);
     elected && facts.is_master() && !facts.flavor.manners().finds_common
 }
 

@@ -22,10 +22,15 @@ const LINKED_WITHIN: Duration = Duration::from_millis(1200);
 pub(super) struct Relinks {
     /// When that failure began.
     sign: Time,
-    /// When the report of each replica counts again. Its link may be down for a moment before the command's result arrives.
-    counts_at: BTreeMap<Addr, Time>,
-    /// When each was told. An order of an earlier term may never have been sent.
-    told_at: BTreeMap<Addr, Time>,
+    told: BTreeMap<Addr, Relink>,
+}
+
+#[derive(Debug)]
+struct Relink {
+    /// An order of an earlier term may never have been sent.
+    told_at: Time,
+    /// When the report of the replica counts again. Its link may be down for a moment before the command's result arrives.
+    counts_at: Time,
 }
 
 impl Relinks {
@@ -34,20 +39,20 @@ impl Relinks {
         if self.sign != sign {
             *self = Self { sign, ..Self::default() };
         }
+        let see = plan.see;
+        let counts_at = see.now + see.policy.command_timeout + LINKED_WITHIN;
         for addr in replicas {
-            let is_told = self.told_at.get(&addr).is_some_and(|at| *at >= plan.see.term.since());
-            if plan.see.serves(&addr) && !is_told {
-                self.told_at.insert(addr.clone(), plan.see.now);
+            let is_told = self.told.get(&addr).is_some_and(|last| last.told_at >= see.term.since());
+            if see.serves(&addr) && !is_told {
                 plan.command(&addr, Command::Relink, Owner::Relink);
-                self.counts_at
-                    .insert(addr, plan.see.now + plan.see.policy.command_timeout + LINKED_WITHIN);
+                self.told.insert(addr, Relink { told_at: see.now, counts_at });
             }
         }
     }
 
     /// When the report of a replica counts again, about a master whose trouble began at `sign`.
     pub(super) fn counts_at(&self, addr: &Addr, sign: Time) -> Option<Time> {
-        self.counts_at.get(addr).copied().filter(|_| self.sign == sign)
+        self.told.get(addr).map(|relink| relink.counts_at).filter(|_| self.sign == sign)
     }
 }
 
@@ -59,7 +64,7 @@ impl Failover {
         addr: &Addr,
         result: &CommandResult,
     ) {
-        let Some(counts_at) = self.relinks.counts_at.get_mut(addr) else { return };
+        let Some(Relink { counts_at, .. }) = self.relinks.told.get_mut(addr) else { return };
         match result {
             CommandResult::Done { .. } => {
                 *counts_at = plan.see.now + LINKED_WITHIN;

@@ -37,7 +37,7 @@ impl Reunion {
         let master = see
             .master()
             .filter(|_| see.may_serve_others(seen.death) && !see.is_crash_reported())?;
-        let has_replica = see.others().any(|(addr, _)| see.serves(addr));
+        let has_replica = see.other_addrs().any(|addr| see.serves(addr));
         if has_votes && has_replica {
             self.complete_at = see.now;
             if self.apart_during.take() == Some(seen.sign) {

@@ -46,10 +46,8 @@ impl FenceRetries {
             }
         }
         let mut waits = Vec::new();
-        for addr in see.others().map(|(addr, _)| addr).chain([&see.record.master]) {
-            let Some(fenced) =
-                see.record.instances.get(addr).and_then(|known| known.fenced.as_ref())
-            else {
+        for addr in see.other_addrs().chain([&see.record.master]) {
+            let Some(fenced) = see.record.fenced(addr) else {
                 continue;
             };
             let Some(actual) = see.fence_of(addr) else { continue };

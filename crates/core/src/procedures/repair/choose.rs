@@ -9,6 +9,7 @@ use crate::addr::Addr;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{HistoryEntry, Kind, Step};
+use crate::sentence::list;
 use crate::watch::Watch;
 
 /// Maximum number of skipped instances that one message names.
@@ -27,8 +28,8 @@ impl Repair {
         let master = &see.record.master;
         let master_read_at = see.facts_of(master).filter(|facts| facts.is_master())?.asked_at;
         let defects: Vec<(&Addr, Defect)> = see
-            .others()
-            .filter_map(|(addr, _)| Some((addr, self.defect_of(plan, addr)?)))
+            .other_addrs()
+            .filter_map(|addr| Some((addr, self.defect_of(plan, addr)?)))
             .collect();
         self.drifts
             .retain(|addr| defects.iter().any(|(of, defect)| *of == addr && defect.is_by_hand()));
@@ -49,8 +50,7 @@ impl Repair {
             }
         }
         let Some((addr, need)) = chosen.or(last) else {
-            because.truncate(REASONS_MAX);
-            return (!because.is_empty()).then(|| because.join("; "));
+            return list(because.iter().take(REASONS_MAX), "; ");
         };
         let why = &need.why;
         if !see.serves(master) {
@@ -155,7 +155,7 @@ impl Repair {
 /// have been counted long ago.
 fn recount_master_for_unreached(plan: &mut Plan<'_>) {
     let see = plan.see;
-    let readings = see.others().filter_map(|(addr, _)| see.facts_from_other_node(addr));
+    let readings = see.other_addrs().filter_map(|addr| see.facts_from_other_node(addr));
     for (_, facts) in readings.filter(|(_, facts)| facts.is_master()) {
         plan.awaits_count(&see.record.master, facts.asked_at);
     }

@@ -25,7 +25,7 @@ impl DeadLinks {
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         self.0.retain(|addr, _| see.needs_relink(addr));
-        for (addr, _) in see.others().filter(|(addr, _)| see.needs_relink(addr)) {
+        for addr in see.other_addrs().filter(|addr| see.needs_relink(addr)) {
             let proof_at = self.0.entry(addr.clone()).or_insert(see.now + ARRIVES_WITHIN);
             if see.now < *proof_at {
                 plan.wake_at(*proof_at);

@@ -210,7 +210,7 @@ fn replays_lost_log(see: &See<'_>, facts: &Facts, of: &Addr) -> bool {
 /// recorded master follows it. A master that merely returned is made a replica afterwards.
 pub(super) fn rival<'a>(see: &'a See<'_>) -> Option<&'a Addr> {
     let followed = see.master_facts().and_then(|facts| see.record.followed_by(facts));
-    see.others().find_map(|(addr, _)| {
+    see.other_addrs().find_map(|addr| {
         let facts = see.current(addr).filter(|facts| facts.takes_writes())?;
         let is_heir = facts.replication_id.is_none() || see.is_heir(facts);
         let is_followed = followed == Some(addr) && !see.follows_by_old_file();

@@ -17,7 +17,7 @@ use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::plan::backoff::Backoff;
 use crate::plan::commands::Owner;
-use crate::record::{Kind, Phase};
+use crate::record::Kind;
 use crate::watch::Watch;
 
 /// The second masters that were told to refuse writes, and have not confirmed it.
@@ -48,9 +48,7 @@ impl Repair {
     /// Stops writes on every instance that came back as a second master, regardless of other work in progress.
     pub(crate) fn stop_second_masters(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
-        let promotion = see.record.saga.as_ref().filter(|saga| saga.history.kind.promotes());
-        let has_master =
-            promotion.map_or(see.record.confirmed, |saga| saga.phase == Phase::Promoted);
+        let has_master = see.record.confirmed && !see.record.awaits_new_master();
         if see.manners().pause_ends
             || !has_master
             || see.restart_in_doubt().is_some()
@@ -58,7 +56,7 @@ impl Repair {
         {
             return;
         }
-        for (addr, _) in see.others().filter(|(addr, _)| needs_read_only(see, addr)) {
+        for addr in see.other_addrs().filter(|addr| needs_read_only(see, addr)) {
             if let Some(Defect::Repair(Need { kind: Kind::Demotion, by_hand: false, .. })) =
                 self.defect_of(plan, addr)
                 && see.record.address_for(addr, &see.record.master).is_some()

@@ -6,6 +6,7 @@ use crate::knowledge::See;
 use crate::notice::What;
 use crate::plan::Plan;
 use crate::plan::commands::cut_clients;
+use crate::sentence::list;
 use crate::time::Time;
 
 /// How many bytes the old master of a failover loses, if these are its facts right after it was told to follow.
@@ -53,12 +54,6 @@ pub(super) fn not_fenced_because(see: &See<'_>, old: &Addr) -> Option<String> {
     let may_follow_old = |addr: &&Addr| {
         *addr != old && see.record.is_attached(addr) && !see.follows(addr, Time::ZERO)
     };
-    let left: Vec<String> =
-        see.others().map(|(addr, _)| addr).filter(may_follow_old).map(Addr::to_string).collect();
-    (!left.is_empty()).then(|| {
-        format!(
-            "the old master {old} is not fenced as long as it is followed by {}",
-            left.join(", ")
-        )
-    })
+    let left = list(see.other_addrs().filter(may_follow_old), ", ")?;
+    Some(format!("the old master {old} is not fenced as long as it is followed by {left}"))
 }

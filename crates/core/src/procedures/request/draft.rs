@@ -9,9 +9,10 @@ use crate::instance::Role;
 use crate::knowledge::See;
 use crate::knowledge::contest::Contest;
 use crate::knowledge::elect::{
-    Drawback, Election, drawbacks, elect, elect_successor, judge, less_memory, size,
+    Drawback, Election, drawbacks, elect, elect_successor, judge, less_memory,
 };
 use crate::record::RankedCandidate;
+use crate::sentence::{list, size};
 use crate::time::Time;
 
 /// What would be done.
@@ -299,12 +300,11 @@ fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterato
         if watch.away() {
             later.push(format!("{addr} does not answer, and follows {target} when it is back"));
         } else {
-            others.push(addr.to_string());
+            others.push(addr);
         }
     }
     let are = if others.len() == 1 { "is" } else { "are" };
-    let others = (!others.is_empty())
-        .then(|| format!("{} {are} told to follow {target}", others.join(", ")));
+    let others = list(others, ", ").map(|all| format!("{all} {are} told to follow {target}"));
     others.into_iter().chain(later).chain([match old_follows {
         true => format!(
             "{old} follows {target}, and its clients are disconnected, so that they look for the new master"
