@@ -3,7 +3,6 @@
 //! A sorted list, used like a map: most groups have two or three instances, and there are thousands of groups. A node of a
 //! tree has room for eleven watches of half a kilobyte each, however few there are.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::addr::Addr;
@@ -20,12 +19,16 @@ const FED_WITHIN: Duration = Duration::from_secs(10);
 
 /// What this node sees of each instance, in the order of the addresses.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Watches {
-    watches: Vec<(Addr, Watch)>,
-    /// How far replicas were behind when they were read.
-    lags: BTreeMap<Addr, u64>,
-    /// How far replicas were behind their master, where only that shows whether they receive its writes.
-    standstills: BTreeMap<Addr, Standstill>,
+pub(crate) struct Watches(Vec<Watched>);
+
+#[derive(Clone, Debug)]
+struct Watched {
+    addr: Addr,
+    watch: Watch,
+    /// How far a replica was behind when it was read.
+    lag: Option<u64>,
+    /// Set while a replica is behind its master, where only that shows whether it receives its writes.
+    standstill: Option<Standstill>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,11 +41,19 @@ struct Standstill {
 
 impl Watches {
     pub(crate) fn get(&self, addr: &Addr) -> Option<&Watch> {
-        self.iter().find(|(known, _)| *known == addr).map(|(_, watch)| watch)
+        Some(&self.find(addr)?.watch)
     }
 
     pub(crate) fn get_mut(&mut self, addr: &Addr) -> Option<&mut Watch> {
-        self.iter_mut().find(|(known, _)| *known == addr).map(|(_, watch)| watch)
+        Some(&mut self.find_mut(addr)?.watch)
+    }
+
+    fn find(&self, addr: &Addr) -> Option<&Watched> {
+        self.0.iter().find(|one| one.addr == *addr)
+    }
+
+    fn find_mut(&mut self, addr: &Addr) -> Option<&mut Watched> {
+        self.0.iter_mut().find(|one| one.addr == *addr)
     }
 
     /// What an instance reported last.
@@ -114,16 +125,16 @@ impl Watches {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.watches.len()
+        self.0.len()
     }
 
     /// Inserts a watch, replacing any existing one.
     pub(crate) fn insert(&mut self, addr: Addr, watch: Watch) {
-        self.watches.retain(|(known, _)| *known != addr);
+        self.0.retain(|one| one.addr != addr);
         // Lists that grow by doubling are half empty.
-        self.watches.reserve_exact(1);
-        let at = self.watches.partition_point(|(known, _)| *known < addr);
-        self.watches.insert(at, (addr, watch));
+        self.0.reserve_exact(1);
+        let at = self.0.partition_point(|one| one.addr < addr);
+        self.0.insert(at, Watched { addr, watch, lag: None, standstill: None });
     }
 
     /// Watches exactly the instances of an entry. Returns those that were dropped.
@@ -133,28 +144,25 @@ impl Watches {
                 self.insert(addr.clone(), Watch::new(now, addr, policy));
             }
         }
-        let is_kept = |addr: &Addr| entry.instances.contains_key(addr);
-        self.lags.retain(|addr, _| is_kept(addr));
-        self.standstills.retain(|addr, _| is_kept(addr));
-        self.watches.extract_if(.., |(addr, _)| !is_kept(addr)).map(|(addr, _)| addr).collect()
+        let dropped = self.0.extract_if(.., |one| !entry.instances.contains_key(&one.addr));
+        dropped.map(|one| one.addr).collect()
     }
 
     /// Records the lag of a replica right after it was read, because the master is read at other times and advances
     /// meanwhile.
     pub(crate) fn note_lag(&mut self, master: &Addr, replica: &Addr) {
-        let read = |addr| self.facts(addr);
-        if let (Some(of), Some(facts)) = (read(master), read(replica))
-            && replica != master
+        if let Some(of) = self.facts(master).map(|facts| facts.offset).filter(|_| replica != master)
+            && let Some(Watched { watch, lag, .. }) = self.find_mut(replica)
         {
-            let lag = of.offset.saturating_sub(facts.offset);
-            self.lags.insert(replica.clone(), lag);
+            *lag = watch.facts().map(|facts| of.saturating_sub(facts.offset));
         }
     }
 
     /// How far a replica was behind its master when it reported these facts.
     pub(crate) fn lag(&self, master: &Facts, replica: &Addr, facts: &Facts) -> u64 {
-        let noted = self.lags.get(replica).filter(|_| facts.asked_at < master.asked_at);
-        noted.copied().unwrap_or_else(|| master.offset.saturating_sub(facts.offset))
+        let noted =
+            self.find(replica).and_then(|one| one.lag).filter(|_| facts.asked_at < master.asked_at);
+        noted.unwrap_or_else(|| master.offset.saturating_sub(facts.offset))
     }
 
     /// Whether the offset of a replica lies between those that the master reported before and after it.
@@ -164,32 +172,29 @@ impl Watches {
 
     /// Records which replicas have a link and are behind the master.
     pub(crate) fn note_standstills(&mut self, master: &Addr) {
-        let Some(of) = self.current_master(master) else { return self.standstills.clear() };
-        let standstills = self.iter().filter_map(|(addr, watch)| {
-            let facts =
-                watch.facts().filter(|facts| facts.link_up() && facts.offset < of.offset)?;
-            let noted =
-                self.standstills.get(addr).filter(|standstill| standstill.offset == facts.offset);
-            let standstill = Standstill { offset: facts.offset, since: of.asked_at };
-            Some((addr.clone(), noted.copied().unwrap_or(standstill)))
-        });
-        self.standstills = standstills.collect();
+        let master = self.current_master(master).map(|facts| (facts.offset, facts.asked_at));
+        for Watched { watch, standstill, .. } in &mut self.0 {
+            *standstill = master.zip(watch.facts()).and_then(|((offset, since), facts)| {
+                let noted = standstill.filter(|standstill| standstill.offset == facts.offset);
+                let is_behind = facts.link_up() && facts.offset < offset;
+                is_behind.then_some(noted.unwrap_or(Standstill { offset: facts.offset, since }))
+            });
+        }
     }
 
     /// Whether a replica with a link has received none of its master's new data for a long time.
     pub(crate) fn is_unfed(&self, replica: &Addr) -> bool {
-        let asked_at = self.get(replica).and_then(Watch::facts).map(|facts| facts.asked_at);
-        self.standstills
-            .get(replica)
-            .is_some_and(|standstill| asked_at >= Some(standstill.since + FED_WITHIN))
+        self.find(replica).is_some_and(|Watched { watch, standstill, .. }| {
+            standstill.is_some_and(|it| watch.facts_since(it.since + FED_WITHIN).is_some())
+        })
     }
 
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&Addr, &Watch)> {
-        self.watches.iter().map(|(addr, watch)| (addr, watch))
+        self.0.iter().map(|one| (&one.addr, &one.watch))
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&Addr, &mut Watch)> {
-        self.watches.iter_mut().map(|(addr, watch)| (&*addr, watch))
+        self.0.iter_mut().map(|one| (&one.addr, &mut one.watch))
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Addr> {
