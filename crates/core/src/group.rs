@@ -160,7 +160,7 @@ impl Group {
         self.share_suspicion(ctx);
         self.report_second_master(ctx);
         self.report_fault(ctx);
-        self.ask_if_shut_out(ctx);
+        self.ask_if_login_refused(ctx);
         self.lead.expire(&self.knowledge.see(ctx), &mut self.orders);
         let because = self.run(ctx, Lead::act).unwrap_or_else(|| Some(self.lead.stand_by(ctx)));
         self.record_deliveries(ctx);

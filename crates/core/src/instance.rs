@@ -262,8 +262,8 @@ impl Facts {
 
     /// Whether it has less data than before, for servers that have no run id to reveal a restart.
     pub fn lacks_writes_of(&self, before: &Self) -> bool {
-        let nameless = self.run_id.is_none() && before.run_id.is_none();
-        nameless && self.offset < before.offset
+        let lacks_run_id = self.run_id.is_none() && before.run_id.is_none();
+        lacks_run_id && self.offset < before.offset
     }
 
     /// The number of writes it holds, for servers that count every write and include the count in a full copy.

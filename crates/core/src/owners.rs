@@ -58,8 +58,8 @@ impl<K: Ord + Clone> Claims<K> {
             if let Some(others) = others {
                 others.remove(name);
             }
-        } else if let Some(heir) = others.and_then(BTreeSet::pop_first) {
-            self.owner.insert(thing.clone(), heir);
+        } else if let Some(next) = others.and_then(BTreeSet::pop_first) {
+            self.owner.insert(thing.clone(), next);
         } else {
             self.owner.remove(thing);
         }

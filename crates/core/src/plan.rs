@@ -12,11 +12,11 @@ use crate::node::Token;
 use crate::notice::{Notice, What};
 use crate::time::{Time, first};
 
+pub(crate) mod adoption;
 pub(crate) mod backoff;
 pub(crate) mod commands;
 pub(crate) mod copies;
 mod counts;
-pub(crate) mod heir;
 pub(crate) mod proposals;
 mod questions;
 mod steps;

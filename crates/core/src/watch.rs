@@ -56,7 +56,7 @@ pub struct Watch {
     /// Since when the instance has been seen in its current role without interruption.
     standing_since: Time,
     /// Since when the instance has been a master, or has followed its current master.
-    role_since: Time,
+    follows_since: Time,
     /// When the current process was first read, or last finished loading its data.
     process_since: Time,
     keys: KeyCounts,
@@ -100,7 +100,7 @@ impl Watch {
             returned: true,
             absence: Absence::default(),
             standing_since: now,
-            role_since: now,
+            follows_since: now,
             process_since: now,
             keys: KeyCounts::default(),
             heard_master: None,
@@ -292,9 +292,9 @@ impl Watch {
         self.how = how;
         self.detail = detail;
         // Without a run id, any closed connection may mean that the process restarted.
-        let nameless = |after: &Facts| after.run_id.is_none() && trouble.is_some();
+        let lacks_run_id = |after: &Facts| after.run_id.is_none() && trouble.is_some();
         let restarted = match (&self.facts, &facts) {
-            (Some(before), Some(after)) => before.run_id != after.run_id || nameless(after),
+            (Some(before), Some(after)) => before.run_id != after.run_id || lacks_run_id(after),
             (_, None) | (None, Some(_)) => false,
         };
         let loaded = how != How::Loading && self.loading.is_some();
@@ -317,7 +317,7 @@ impl Watch {
             self.absence.end(now, trouble, self.facts.as_ref().filter(|_| !loaded), after);
         }
         if trouble.is_some() {
-            (self.standing_since, self.role_since) = (now, now);
+            (self.standing_since, self.follows_since) = (now, now);
         }
         if let Some(facts) = facts {
             changed |= self.read(now, *facts);
@@ -364,7 +364,7 @@ impl Watch {
             self.standing_since = now;
         }
         if before.is_none_or(|before| before.follows() != facts.follows()) {
-            self.role_since = now;
+            self.follows_since = now;
         }
         self.facts = Some(facts);
         changed || lost

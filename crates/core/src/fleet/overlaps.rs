@@ -128,7 +128,7 @@ impl Fleet {
     pub(super) fn not_merged(&mut self, now: Time, name: &GroupName) {
         self.proposals.end_merge(name);
         if let Some(group) = self.group_mut(name) {
-            group.distrust(now);
+            group.outdate_readings(now);
         }
     }
 }

@@ -128,7 +128,7 @@ impl Group {
         self.follow_record(ctx);
         self.run(ctx, |_, plan| {
             if let Some(target) = plan.see.record.target() {
-                plan.step("resumed_by", target, None);
+                plan.note_step("resumed_by", target, None);
             }
         });
         self.standing_changed(ctx);

@@ -54,9 +54,9 @@ impl Group {
 /// Whether the present problem stands until the master answers or is down. A master that answers late would otherwise end
 /// it with every probe, and bring it back with every answer.
 fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
-    let is_doubted = |master: &Watch| master.trouble_since().is_some() && master.death().is_none();
+    let is_failing = |master: &Watch| master.trouble_since().is_some() && master.death().is_none();
     let present = see.conclusion.diagnosis();
-    see.master().is_some_and(is_doubted)
+    see.master().is_some_and(is_failing)
         && !matches!(present, Diagnosis::Healthy | Diagnosis::NotYetSeen)
         && next != Diagnosis::MasterUnreachableFromHere
         && ![present, next].contains(&Diagnosis::QuorumLost)

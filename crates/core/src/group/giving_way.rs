@@ -90,8 +90,9 @@ impl Group {
 
     /// A leader that cannot log in to the master asks the other nodes for a while after a hint. It may find the master's new
     /// process later than they do.
-    pub(super) fn ask_if_shut_out(&mut self, ctx: &Context<'_>) {
-        let Some(at) = self.unrepaired.hinted_at.filter(|_| is_shut_out(&self.knowledge)) else {
+    pub(super) fn ask_if_login_refused(&mut self, ctx: &Context<'_>) {
+        let Some(at) = self.unrepaired.hinted_at.filter(|_| is_login_refused(&self.knowledge))
+        else {
             return;
         };
         if self.misses_death(ctx) {
@@ -110,7 +111,7 @@ impl Group {
             report.death_of(&see.record.master).filter(|death| *death != Death::Refusing)
         };
         see.record.status == Status::Active
-            && is_shut_out(&see)
+            && is_login_refused(&see)
             && found_by_majority(&see, death).is_some()
     }
 
@@ -143,7 +144,7 @@ fn found_by_majority<T>(see: &See<'_>, find: impl Fn(&PeerReport) -> Option<T>) 
     see.reports_on_master().filter_map(find).nth(see.ctx.voters.len() / 2)
 }
 
-fn is_shut_out(knowledge: &Knowledge) -> bool {
+fn is_login_refused(knowledge: &Knowledge) -> bool {
     knowledge.master().is_some_and(|master| master.how() == How::Auth)
 }
 

@@ -90,9 +90,9 @@ impl Group {
     }
 
     /// Ignores earlier answers from an unconfirmed address until it has answered again.
-    pub(crate) fn distrust(&mut self, now: Time) {
+    pub(crate) fn outdate_readings(&mut self, now: Time) {
         if !self.entry().confirmed {
-            self.knowledge.term.distrust(now);
+            self.knowledge.term.outdate_readings(now);
         }
     }
 }

@@ -96,7 +96,7 @@ impl Group {
         if !ctx.rushes {
             self.orders.voters.keep_only(&[]);
         }
-        knowledge.term.distrust_denials();
+        knowledge.term.outdate_denials();
         self.unrepaired.note_hint(ctx.now);
         self.run(ctx, |_, plan| {
             // While the master is in trouble, the failover asks them. A new group has no failover yet.

@@ -1,10 +1,10 @@
-//! Masters that were made by hand: whether one has the data of the group, and the entry that makes it the recorded master.
+//! *Manual* masters, which were made by hand: whether one has the data of the group, and the entry that makes it the recorded master.
 
 use super::See;
 use super::amounts::{EMPTY_SHARE, NOTHING_SHARE, is_copy};
 use super::contest::Contest;
 use super::diagnosis::Diagnosis;
-use super::elect::judge_heir;
+use super::elect::judge_adoption;
 use super::identity::same_process;
 use crate::addr::Addr;
 use crate::instance::Facts;
@@ -16,7 +16,7 @@ use crate::watch::{Death, Watch};
 impl See<'_> {
     /// The master that was made by hand, when there is no doubt: the recorded master follows it or is down, and it has the
     /// history of the group. Of several masters, only one that feeds the recorded master by an operator's choice counts.
-    pub(crate) fn made_by_hand(&self, since: Time) -> Option<&Addr> {
+    pub(crate) fn manual_master(&self, since: Time) -> Option<&Addr> {
         if !self.record.confirmed {
             return None;
         }
@@ -30,14 +30,15 @@ impl See<'_> {
         }
         let recorded_facts = read(&self.record.master);
         if masters.len() > 1 && !self.has_role_by_restart() {
-            masters.retain(|(_, heir)| recorded_facts.is_some_and(|facts| is_copy(heir, facts)));
+            masters
+                .retain(|(_, manual)| recorded_facts.is_some_and(|facts| is_copy(manual, facts)));
         }
-        let [(addr, heir)] = masters.as_slice() else { return None };
+        let [(addr, manual)] = masters.as_slice() else { return None };
         if **addr == self.record.master {
             return None;
         }
         // The recorded master cannot lose data that it has already replicated, directly or through another server.
-        let taken_over = recorded_facts.is_some_and(|facts| is_copy(heir, facts));
+        let taken_over = recorded_facts.is_some_and(|facts| is_copy(manual, facts));
         let followed = match recorded_facts {
             Some(facts) => taken_over || self.record.followed_by(facts) == Some(*addr),
             None => self.watches.is_down(&self.record.master) && !self.is_death_disputed(),
@@ -46,14 +47,14 @@ impl See<'_> {
         // Without the history of the group its keys have to be counted, which only this node can ask for.
         let is_countable = self.reached_by(addr).is_none();
         let fits = taken_over && is_countable
-            || !has_old_role && self.is_heir(heir)
-            || self.is_heir_without_id(addr);
+            || !has_old_role && self.is_adoptable(manual)
+            || self.is_adoptable_without_id(addr);
         (followed && fits).then_some(*addr)
     }
 
     /// Whether a master that names no history, as Redis before 4, was a linked replica while the recorded master had its role,
     /// and has not restarted since.
-    fn is_heir_without_id(&self, addr: &Addr) -> bool {
+    fn is_adoptable_without_id(&self, addr: &Addr) -> bool {
         let Some((watch, facts)) = self.watches.get(addr).zip(self.watches.current(addr)) else {
             return false;
         };
@@ -65,18 +66,18 @@ impl See<'_> {
 
     /// A master that was made by hand and has crashed since. The recorded master, with these facts, was pointed at it and has
     /// received its history. Once it is adopted, it is replaced like any crashed master.
-    pub(crate) fn lost_heir(&self, facts: &Facts) -> Option<&Addr> {
-        let heir = self.record.followed_by(facts).filter(|of| self.record.is_attached(of))?;
+    pub(crate) fn crashed_manual_master(&self, facts: &Facts) -> Option<&Addr> {
+        let manual = self.record.followed_by(facts).filter(|of| self.record.is_attached(of))?;
         let has_received = facts.was_linked()
             && self.record.is_new_history(facts.replication_id.as_ref()?)
             && !self.has_role_by_restart();
         // A server that is only silent may have any role by now.
-        let refuses = self.watches.get(heir)?.death() == Some(Death::Refusing);
-        let is_lost = refuses && !facts.link_up() && !self.is_up(heir);
+        let refuses = self.watches.get(manual)?.death() == Some(Death::Refusing);
+        let is_lost = refuses && !facts.link_up() && !self.is_up(manual);
         let is_master = |addr| self.current(addr).is_some_and(Facts::is_master);
         let is_undisputed = !self.watches.keys().any(is_master)
             && self.holder_of_more(&self.record.master, EMPTY_SHARE).is_none();
-        (has_received && is_lost && is_undisputed).then_some(heir)
+        (has_received && is_lost && is_undisputed).then_some(manual)
     }
 
     /// See [`Watch::has_old_role`]. This node cannot see whether an instance that it does not reach has restarted, and assumes
@@ -105,11 +106,11 @@ impl See<'_> {
     }
 
     /// An instance with so much more data that the server which the recorded master follows is not adopted, and its key count.
-    pub(crate) fn outweighs_heir(&self, heir: &Addr) -> Option<(&Addr, u64)> {
+    pub(crate) fn outweighs_manual_master(&self, manual: &Addr) -> Option<(&Addr, u64)> {
         self.current(&self.record.master)?;
         // After a restart an old configuration file, not an operator, chose the data of that server.
         self.holder_of_more(
-            heir,
+            manual,
             if self.has_role_by_restart() { EMPTY_SHARE } else { NOTHING_SHARE },
         )
     }
@@ -124,8 +125,8 @@ impl See<'_> {
     }
 
     /// Whether a master that was made by hand has the data of the group's masters.
-    pub(crate) fn is_heir(&self, facts: &Facts) -> bool {
-        judge_heir(&Contest { emptied: false, ..self.contest(None) }, facts).is_ok()
+    pub(crate) fn is_adoptable(&self, facts: &Facts) -> bool {
+        judge_adoption(&Contest { emptied: false, ..self.contest(None) }, facts).is_ok()
     }
 
     /// Whether the recorded master restarted, and follows another server only because its configuration file is older than
@@ -147,7 +148,7 @@ impl See<'_> {
         self.owe_copies_of(master, &mut entry);
         let facts = self.facts_of(master);
         entry.master_run_id = facts.and_then(|facts| facts.run_id.clone());
-        // A lost heir may never have been read as a master.
+        // A master that has crashed may never have been read as a master.
         let newest = if self.serves(master) { facts } else { self.master_facts() };
         if let Some(id) = newest.and_then(|facts| facts.replication_id.as_ref()) {
             entry.begin_history(id);

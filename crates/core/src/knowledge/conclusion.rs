@@ -7,7 +7,7 @@ use crate::time::Time;
 use crate::view::Severity;
 
 /// The problems that come and go while a replica takes one full copy after another.
-const RESTLESS: [Diagnosis; 2] = [Diagnosis::NoEligibleReplica, Diagnosis::MasterRestartedEmpty];
+const RECURRING: [Diagnosis; 2] = [Diagnosis::NoEligibleReplica, Diagnosis::MasterRestartedEmpty];
 /// After so many relapses, a moment without the problem no longer ends its diagnosis.
 const RELAPSES_MAX: u32 = 5;
 /// How long such a problem must be absent to count as over.
@@ -24,7 +24,7 @@ pub(crate) struct Conclusion {
     since: Time,
     /// When the diagnosis was last found to hold.
     found_at: Time,
-    /// How often a [`RESTLESS`] problem began under this master, with only short breaks and no other error in between.
+    /// How often a [`RECURRING`] problem began under this master, with only short breaks and no other error in between.
     relapses: u32,
     /// Why nothing is done although something is wrong.
     idle_because: Option<String>,
@@ -88,10 +88,10 @@ impl Conclusion {
         let was_break = now < self.since + OVER_AFTER
             && (self.diagnosis.severity(false) < Severity::Error
                 || self.diagnosis.is_milder_than(diagnosis));
-        if !was_break && !RESTLESS.contains(&self.diagnosis) {
+        if !was_break && !RECURRING.contains(&self.diagnosis) {
             self.forget_relapses();
         }
-        self.relapses = self.relapses.saturating_add(u32::from(RESTLESS.contains(&diagnosis)));
+        self.relapses = self.relapses.saturating_add(u32::from(RECURRING.contains(&diagnosis)));
         self.diagnosis = diagnosis;
         self.since = now;
         self.found_at = now;
@@ -106,7 +106,7 @@ impl Conclusion {
 
     /// If the problem comes and goes: when it counts as over, unless it is found again.
     pub(crate) fn over_at(&self) -> Option<Time> {
-        (self.relapses >= RELAPSES_MAX && RESTLESS.contains(&self.diagnosis))
+        (self.relapses >= RELAPSES_MAX && RECURRING.contains(&self.diagnosis))
             .then(|| self.found_at + OVER_AFTER)
     }
 

@@ -44,7 +44,7 @@ impl See<'_> {
                 "no leader is known, so no node acts on any group; this node continues to monitor";
             return (Diagnosis::QuorumLost, why.to_owned());
         }
-        let shared = self.describe_rival().map(|why| (Diagnosis::MasterMisconfigured, why));
+        let shared = self.describe_shared_master().map(|why| (Diagnosis::MasterMisconfigured, why));
         // Only the owner of an address gets its answers.
         if let Some(shared) = shared.clone().filter(|_| self.is_foreign(master)) {
             return shared;

@@ -30,11 +30,11 @@ impl See<'_> {
     pub(crate) fn fence_of(&self, addr: &Addr) -> Option<Fence> {
         let facts = self.watches.current(addr)?;
         // An instance that seems to hold more data than this group ever had is asked and judged first.
-        let is_doubted = || {
+        let may_be_stranger = || {
             let is_second = facts.is_master() && *addr != self.record.master;
             is_second && self.holds_more_than_ever(addr).is_some()
         };
-        facts.fence.filter(|_| !is_doubted() && self.is_ours(addr))
+        facts.fence.filter(|_| !may_be_stranger() && self.is_ours(addr))
     }
 
     /// Whether fencing is on, and a master with these facts refuses writes because no replica acknowledges them.

@@ -14,12 +14,12 @@ impl See<'_> {
     pub(crate) fn suspects_isolation(&self) -> Option<Time> {
         // A loopback address leads the nodes on other hosts to something else.
         let master = self.master_without_links().filter(|_| !self.record.master.is_loopback())?;
-        let (_, heir) = self
+        let (_, replica) = self
             .others()
             .find(|(addr, watch)| self.is_link_broken(watch) && self.eligible(addr).is_ok())?;
         // The others need some time to notice that a master is back.
         let back_at = master.answers_since() + self.policy.max_down_time;
-        Some(back_at.max(heir.standing_since())).filter(|since| *since <= self.now)
+        Some(back_at.max(replica.standing_since())).filter(|since| *since <= self.now)
     }
 
     /// Since when the master is isolated. That outlasts the reports that showed it, or a slow hook would end it. The failover

@@ -85,7 +85,7 @@ impl See<'_> {
     }
 
     /// Says so if another group has the same master.
-    pub(super) fn describe_rival(&self) -> Option<String> {
+    pub(super) fn describe_shared_master(&self) -> Option<String> {
         let rival = self.rivals(self.ctx.owners).next().filter(|_| self.record.confirmed)?;
         Some(format!(
             "the master {} also belongs to the group {rival}, and each group could promote another replica; remove one of \

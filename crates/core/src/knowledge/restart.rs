@@ -52,7 +52,7 @@ enum Compared {
 
 impl See<'_> {
     /// Why no instance is pointed at the recorded master although it answers as a master.
-    pub(crate) fn restart_in_doubt(&self) -> Option<String> {
+    pub(crate) fn unsettled_restart(&self) -> Option<String> {
         let master = &self.record.master;
         let reported = || {
             // This node may have lost its path to the master, and not have noticed yet.
@@ -73,12 +73,12 @@ impl See<'_> {
         }
         let watch = self.watches.serving(&self.record.master)?;
         let facts = watch.facts()?;
-        let is_nameless_replica = facts.run_id.is_none() && !facts.is_master();
-        if is_nameless_replica && facts.asked_at < self.reign.since() {
+        let is_replica_without_id = facts.run_id.is_none() && !facts.is_master();
+        if is_replica_without_id && facts.asked_at < self.reign.since() {
             // It said so before its promotion.
             return None;
         }
-        if watch.lost_writes() || is_nameless_replica && watch.came_back_so() {
+        if watch.lost_writes() || is_replica_without_id && watch.came_back_so() {
             return Some(self.judge_lost_writes(ask));
         }
         let is_new = facts.run_id.as_ref()? != self.record.master_run_id.as_ref()?;
@@ -176,8 +176,8 @@ impl See<'_> {
         let since = new.watch.process_since();
         // For an instance that has only just become suspect, its report from after the restart still counts, unless it was
         // loading then.
-        let doubted = other.is_in_doubt() && other.loading_since().is_none();
-        let says = |theirs: &&Facts| other.serves() || doubted && theirs.asked_at >= since;
+        let is_failing = other.is_in_doubt() && other.loading_since().is_none();
+        let says = |theirs: &&Facts| other.serves() || is_failing && theirs.asked_at >= since;
         let Some(theirs) = other.facts().filter(says) else {
             return self.compare_through_other_node(new, addr).unwrap_or(Compared::Absent);
         };
@@ -305,7 +305,7 @@ impl See<'_> {
     fn has_another_master(&self) -> bool {
         let by_old_file = self.follows_by_old_file();
         let mut masters = self.other_addrs().filter_map(|addr| self.watches.current_master(addr));
-        masters.any(|facts| !by_old_file || self.is_heir(facts))
+        masters.any(|facts| !by_old_file || self.is_adoptable(facts))
     }
 
     /// Whether a replica had no link long before its master restarted, or does not say since when.

@@ -138,9 +138,9 @@ impl SecondMaster {
             false => facts.second_offset,
         };
         // Writes between the last probe and the silence may have reached the recorded master, and are not lost.
-        let heir = master
+        let successor = master
             .filter(|facts| self.history.is_some() && facts.second_replication_id == self.history);
-        let shared = heir.and_then(|facts| facts.second_offset).unwrap_or(0);
+        let shared = successor.and_then(|facts| facts.second_offset).unwrap_or(0);
         let lost = |at: u64| Some(self.bytes(at)?.min(at.saturating_sub(shared)));
         let grown = after.filter(same).and_then(left_at).and_then(lost);
         let bytes = grown.map(|grown| self.manners.possibly_written(grown));

@@ -30,7 +30,7 @@ pub(crate) struct PeerReport {
     pub(crate) answered_at: Time,
     /// How long the node takes to answer: the shorter of its last two answers, because a single late one proves nothing.
     pub(crate) round_trip: Duration,
-    /// How long this answer took. It does not follow from `asked_at`, which [`Term::distrust_denials`] resets.
+    /// How long this answer took. It does not follow from `asked_at`, which [`Term::outdate_denials`] resets.
     took: Duration,
     /// The master that it had in its record.
     master: Addr,
@@ -49,7 +49,7 @@ impl Term {
     }
 
     /// Marks all readings so far as outdated.
-    pub(crate) fn distrust(&mut self, now: Time) {
+    pub(crate) fn outdate_readings(&mut self, now: Time) {
         self.since = now;
     }
 
@@ -96,7 +96,7 @@ impl Term {
     }
 
     /// Marks the reports that see the master alive as outdated, so that these nodes are asked again.
-    pub(crate) fn distrust_denials(&mut self) {
+    pub(crate) fn outdate_denials(&mut self) {
         for report in self.reports.values_mut().filter(|report| report.dead.is_none()) {
             report.asked_at = Time::ZERO;
         }
@@ -174,8 +174,8 @@ impl PeerReport {
         Some(&self.sights.get(addr)?.facts.as_ref()?.0)
     }
 
-    /// See [`Term::distrust_denials`].
-    pub(crate) fn is_distrusted(&self) -> bool {
+    /// See [`Term::outdate_denials`].
+    pub(crate) fn is_outdated(&self) -> bool {
         self.asked_at == Time::ZERO
     }
 

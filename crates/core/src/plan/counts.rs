@@ -87,9 +87,9 @@ impl Plan<'_> {
     /// does not expire, because the instance may be the server of another group.
     fn recount_master_after(&mut self, addr: &Addr) -> bool {
         let see = self.see;
-        let is_doubted =
+        let may_be_stranger =
             see.holds_more_than_ever(addr).is_some() && see.is_counted_after_master(addr);
-        let Some(master) = see.master().filter(|_| is_doubted) else { return false };
+        let Some(master) = see.master().filter(|_| may_be_stranger) else { return false };
         // A master that answers may never report a key count. One that only other nodes reach has not been asked, and is
         // awaited unless the history of the instance shows that it is the group's.
         let has_our_history =

@@ -111,7 +111,7 @@ impl Plan<'_> {
                 facts.offset
             ));
         }
-        self.step("promoted", target, Some(format!("at offset {}", facts.offset)));
+        self.note_step("promoted", target, Some(format!("at offset {}", facts.offset)));
         let Some(mut saga) = self.saga() else { return Ok(()) };
         saga.phase = Phase::Promoted;
         saga.history.new_master = Some(target.clone());

@@ -68,7 +68,7 @@ impl Steps {
 
 impl Plan<'_> {
     /// Notes a step of the open change.
-    pub(crate) fn step(&mut self, name: &str, addr: &Addr, note: Option<String>) {
+    pub(crate) fn note_step(&mut self, name: &str, addr: &Addr, note: Option<String>) {
         self.orders.steps.note(self.see, self.see.ctx.me, name, Some(addr), note);
     }
 

@@ -84,8 +84,7 @@ impl See<'_> {
     /// Whether a node has answered since `sign`, without a vote. That holds while it is asked again because of a hint.
     fn denies(&self, node: &NodeId, sign: Time) -> bool {
         let since = sign.max(self.now - self.policy.testimony_age_max);
-        let was_lately =
-            |report: &PeerReport| report.is_distrusted() && report.answered_at >= since;
+        let was_lately = |report: &PeerReport| report.is_outdated() && report.answered_at >= since;
         self.report_since(node, sign).is_some() || self.term.report(node).is_some_and(was_lately)
     }
 
@@ -234,7 +233,7 @@ impl Plan<'_> {
     pub(crate) fn seek_lost_data_through_voters(&mut self) {
         let see = self.see;
         if let Some(master) = see.watches.serving(&see.record.master)
-            && see.restart_in_doubt().is_some()
+            && see.unsettled_restart().is_some()
             && see.misses_replica()
         {
             self.keep_asking_voters(master.process_since());

@@ -20,18 +20,18 @@ mod confirm;
 mod corroborate;
 mod doubt;
 mod hold;
+mod partition_end;
 mod promote;
 mod recheck;
 mod relink;
-mod reunion;
 mod vet;
 
 use candidate::Candidate;
 use doubt::Doubt;
 use hold::Hold;
+use partition_end::PartitionEnd;
 use promote::Promotion;
 use relink::Relinks;
-use reunion::Reunion;
 use vet::Vetting;
 
 /// The replacement of a dead master.
@@ -47,7 +47,7 @@ pub(crate) struct Failover {
     /// The replicas that were told to reconnect to a silent master.
     relinks: Relinks,
     /// The pause at the end of a partition.
-    reunion: Reunion,
+    partition_end: PartitionEnd,
 }
 
 #[derive(Debug, Default)]

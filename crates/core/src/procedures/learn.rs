@@ -23,7 +23,7 @@ pub(crate) use register::register;
 #[derive(Debug, Default)]
 pub(crate) struct Learning {
     /// The master lists a replica that another group owns, perhaps not for long.
-    lists_stranger: bool,
+    lists_foreign_replica: bool,
     copied_after_loss: CopiedAfterLoss,
     copy_receivers: CopyReceivers,
 }
@@ -39,7 +39,7 @@ impl Learning {
         }
         see.join_dead_twins(&mut entry);
         see.drop_foreign_replicas(&mut entry);
-        self.lists_stranger = see.replicas_owned_by_others().next().is_some();
+        self.lists_foreign_replica = see.replicas_owned_by_others().next().is_some();
         learn_from_master(see, &mut entry);
         learn_names(see, &mut entry);
         learn_from_replicas(plan, &mut entry);
@@ -59,7 +59,7 @@ impl Learning {
 
     /// Whether the same answer of the master may teach something later: another group may give up the replica that it lists.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.lists_stranger
+        self.lists_foreign_replica
     }
 }
 
@@ -99,7 +99,7 @@ fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) {
     let Role::Master { replicas } = &facts.role else { return };
     entry.flavor = Some(facts.flavor);
     // The history of a master that may have lost its data is not recorded until that is settled.
-    if see.restart_in_doubt().is_none() {
+    if see.unsettled_restart().is_none() {
         entry.master_run_id.clone_from(&facts.run_id);
         // A replica's later report of the history that it replicates takes precedence.
         if let Some(id) = &facts.replication_id
@@ -172,7 +172,7 @@ fn learn_from_replicas(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
     let master_says = see.watches.current(&master);
     // A replica of a process that was never checked may have copied an empty data set. A master that came back as a replica
     // passes on the history of another server.
-    let is_checked = see.restart_in_doubt().is_none()
+    let is_checked = see.unsettled_restart().is_none()
         && see.watches.facts(&master).is_none_or(|facts| {
             facts.is_master()
                 && (facts.run_id == entry.master_run_id || see.reign.has_kept_data(&facts.run_id))

@@ -7,7 +7,7 @@
 
 use crate::mutation::Mutation;
 use crate::plan::Plan;
-use crate::plan::heir::Heir;
+use crate::plan::adoption::Adoption;
 use crate::record::{GroupEntry, Status};
 use crate::time::Time;
 
@@ -54,10 +54,10 @@ impl Pause {
     fn end(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         let since = *self.ending_since.get_or_insert(see.now);
-        let (entry, history) = match plan.seek_heir(since) {
-            Heir::Asking => return,
-            Heir::None | Heir::Outweighed { .. } => None,
-            Heir::Found(master) => Some(see.adopt(master, see.conclusion.diagnosis())),
+        let (entry, history) = match plan.seek_adoption(since) {
+            Adoption::Asking => return,
+            Adoption::None | Adoption::Outweighed { .. } => None,
+            Adoption::Found(master) => Some(see.adopt(master, see.conclusion.diagnosis())),
         }
         .unzip();
         self.ending_since = None;
@@ -77,7 +77,7 @@ fn adopt_meanwhile(plan: &mut Plan<'_>) {
     let due = since + see.policy.check_interval;
     if see.now < due {
         plan.wake_at(due);
-    } else if let Heir::Found(master) = plan.seek_heir(due) {
+    } else if let Adoption::Found(master) = plan.seek_adoption(due) {
         let (entry, history) = see.adopt(master, see.conclusion.diagnosis());
         plan.propose(format!("{master} is the master during the pause"), entry, Some(history));
     }

@@ -19,13 +19,13 @@ mod dead_links;
 mod defect;
 mod deposed;
 mod drift;
-mod failing;
+mod failures;
 mod read_only;
 mod snapshot;
 
 use dead_links::DeadLinks;
 use drift::Drifts;
-use failing::Failures;
+use failures::Failures;
 use read_only::ReadOnlyOrders;
 use snapshot::{Renewals, Snapshot};
 

@@ -213,9 +213,9 @@ impl Progress {
                 self.left_out.push(addr.clone());
             } else if follows && facts.is_some_and(Facts::link_up) {
                 if active.unknown.is_some() {
-                    plan.step("repointed", addr, active.unknown.take());
+                    plan.note_step("repointed", addr, active.unknown.take());
                 }
-                plan.step("link_verified", addr, None);
+                plan.note_step("link_verified", addr, None);
             } else if watch.state() == State::Down {
                 failed.push((addr.clone(), "it went down".to_owned()));
             } else if let Some(why) =
@@ -265,7 +265,7 @@ impl Progress {
         }
         self.waiting.retain(|addr| !returned.contains(&addr));
         for addr in returned {
-            plan.step(
+            plan.note_step(
                 "returned",
                 addr,
                 see.members.second_master(addr).map(SecondMaster::beginning),
@@ -335,7 +335,7 @@ impl Progress {
 
     fn give_up(&mut self, plan: &mut Plan<'_>, addr: &Addr, why: &str) {
         self.failed.insert(addr.clone(), plan.see.now);
-        plan.step("failed", addr, Some(format!("could not be repointed: {why}")));
+        plan.note_step("failed", addr, Some(format!("could not be repointed: {why}")));
         let master = &plan.see.record.master;
         let sentence = format!(
             "{addr} could not be pointed at the new master {master}: {why}; this is retried as a repair"
@@ -369,7 +369,7 @@ fn reason_to_stop(see: &See<'_>) -> Option<String> {
     let since = see.term.since().max(see.reign.since());
     let is_replica = see.facts_since(master, since).is_some_and(|facts| !facts.is_master());
     // A replica that is pointed at a master without its data loses its own.
-    see.restart_in_doubt()
+    see.unsettled_restart()
         .or_else(|| is_replica.then(|| "the new master became a replica".to_owned()))
 }
 

@@ -272,7 +272,7 @@ impl SwitchoverState {
     }
 
     fn note_demoted(&mut self, plan: &mut Plan<'_>, offset: u64) {
-        plan.step("demoted", &plan.see.record.master, Some(format!("at offset {offset}")));
+        plan.note_step("demoted", &plan.see.record.master, Some(format!("at offset {offset}")));
         self.demoted = Some((plan.see.now, offset));
     }
 
@@ -309,7 +309,7 @@ impl SwitchoverState {
             }
             (Unpause, Done { .. }) => {
                 self.pause.note_released();
-                plan.step("write_resumed", addr, None);
+                plan.note_step("write_resumed", addr, None);
             }
             (Restore | Unpause, _) => {
                 // Writes wait, so the first attempts follow each other quickly. Later ones need longer pauses.

@@ -109,7 +109,7 @@ impl Watch {
     /// Whether the instance already had its current role when it came back.
     pub fn came_back_so(&self) -> bool {
         let seen_at = self.absence.comeback().map(|comeback| comeback.seen_at);
-        self.role_since == self.answers_since || seen_at == Some(self.role_since)
+        self.follows_since == self.answers_since || seen_at == Some(self.follows_since)
     }
 
     /// Whether a master merely has its old role, and was not promoted by hand: servers of its kind do not persist roles, and

@@ -56,7 +56,7 @@ impl Watch {
 
     /// Since when the instance has been seen as a master, or as a replica of its current master, without interruption.
     pub fn follows_since(&self) -> Time {
-        self.role_since
+        self.follows_since
     }
 
     /// Since when the instance has answered without a failure. It may have answered earlier probes before it executed a

@@ -129,11 +129,11 @@ fn read_here<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, Str
     }
     let Some(facts) = watch.facts() else { return Err("has not reported its state yet".into()) };
     // An instance whose connection ended may have restarted. Only its next answer shows that.
-    let doubted = watch.trouble_since().is_some();
+    let is_failing = watch.trouble_since().is_some();
     if contest.policy.has(Mutation::OldAnswers) {
         return Ok(facts);
     }
-    if read_after.is_some_and(|after| facts.asked_at < after || doubted) {
+    if read_after.is_some_and(|after| facts.asked_at < after || is_failing) {
         return Err("did not answer when it was asked about the dead master".into());
     }
     Ok(facts)
@@ -179,7 +179,7 @@ fn is_being_promoted(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool 
 }
 
 /// Whether a master that was made by hand has everything that the group's recorded master acknowledged.
-pub(crate) fn judge_heir(contest: &Contest<'_>, facts: &Facts) -> Result<(), String> {
+pub(crate) fn judge_adoption(contest: &Contest<'_>, facts: &Facts) -> Result<(), String> {
     if facts.flavor.manners().finds_common {
         return judge_history(contest, facts);
     }

@@ -187,7 +187,7 @@ fn a_second_ledisdb_master_is_a_candidate_only_if_the_open_failover_promoted_it(
 #[test]
 fn a_ledisdb_master_by_hand_must_have_as_much_as_the_recorded_master_and_its_sound_replicas() {
     // (its offset, whom a replica at 150 follows, whether that needs a full copy); the recorded master is at 100.
-    for (offset, follows, copy, is_heir) in [
+    for (offset, follows, copy, is_adoptable) in [
         (150, 1, None, true),
         (120, 1, None, false),
         (120, 4, None, true),
@@ -199,9 +199,10 @@ fn a_ledisdb_master_by_hand_must_have_as_much_as_the_recorded_master_and_its_sou
         case.hear(2, of_ledisdb(Facts { offset: 150, ..replica(at(10), &addr(follows), DOWN) }));
         case.entry.edit(&addr(2), |known| known.copy = copy);
         let facts = of_ledisdb(Facts { offset, ..master(at(10)) });
-        let judged =
-            with_see(at(11), &case.entry, &case.watches, &case.policy, |see| see.is_heir(&facts));
-        assert_eq!(judged, is_heir, "{offset} {follows} {copy:?}");
+        let judged = with_see(at(11), &case.entry, &case.watches, &case.policy, |see| {
+            see.is_adoptable(&facts)
+        });
+        assert_eq!(judged, is_adoptable, "{offset} {follows} {copy:?}");
     }
 }
 

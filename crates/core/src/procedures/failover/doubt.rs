@@ -37,7 +37,7 @@ impl Failover {
         let patient_until = asked_at.max(refused).max(noticed_at) + policy.corroboration_timeout;
         let mut again_at =
             if now < patient_until { patient_until } else { now + policy.check_interval };
-        let pause = self.reunion.update(see, seen, votes.why_no_quorum.is_none());
+        let pause = self.partition_end.update(see, seen, votes.why_no_quorum.is_none());
         let pause = pause
             .map(|until| (until, "checking whether the master can be reached again".to_owned()));
         let evidence =

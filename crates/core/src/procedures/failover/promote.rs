@@ -53,7 +53,7 @@ impl Failover {
         let (see, target) = (plan.see, &saga.target);
         let Stage::Promoting(told @ Promotion::Told { since, unknown_at }) = self.stage else {
             if self.resolve_earlier_promotion(plan, saga) && self.confirm_death(plan, saga) {
-                plan.step("promote_sent", target, None);
+                plan.note_step("promote_sent", target, None);
                 self.send_promotion(
                     plan,
                     target,
@@ -232,7 +232,7 @@ impl Failover {
                 "{target} was not promoted ({why}); asking the other replicas"
             ));
         }
-        plan.step("failed", target, Some(why.clone()));
+        plan.note_step("failed", target, Some(why.clone()));
         saga.history = plan.saga().map_or(saga.history, |saga| saga.history);
         let Some(next) = election.chosen.filter(|_| goes_on) else {
             return self.fail(plan, entry, saga, &format!("{target}: {why}"));

@@ -1,7 +1,7 @@
 //! Carries out the repair that the record names, and records how it ended.
 
 use super::copy::{is_to_be_parted, note_parted};
-use super::deposed::rival;
+use super::deposed::competing_master;
 use super::{Awaited, Next, Repair};
 use crate::addr::Addr;
 use crate::event::CommandResult;
@@ -54,7 +54,7 @@ impl Repair {
         }
         let replaced = || is_replaced(see, target).then(replaced);
         if let Some(why) =
-            see.restart_in_doubt().or_else(replaced).or_else(|| see.not_ours_because(target))
+            see.unsettled_restart().or_else(replaced).or_else(|| see.not_ours_because(target))
         {
             return Err(why);
         }
@@ -167,9 +167,9 @@ impl Repair {
             }
             false => "demoted",
         };
-        plan.step(step, target, written.as_ref().map(|(note, _)| note.clone()));
+        plan.note_step(step, target, written.as_ref().map(|(note, _)| note.clone()));
         if confirmation.is_some_and(|(facts, warnings)| cut_clients(facts, warnings)) {
-            plan.step("clients_cut", target, None);
+            plan.note_step("clients_cut", target, None);
         }
         let (mut entry, mut history) = plan.close_saga(Outcome::Done)?;
         if let Some((note, bytes)) = written {
@@ -196,7 +196,7 @@ impl Repair {
         target: &Addr,
         why: &str,
     ) -> Option<(GroupEntry, HistoryEntry)> {
-        plan.step("failed", target, Some(why.to_owned()));
+        plan.note_step("failed", target, Some(why.to_owned()));
         let (mut entry, mut history) = plan.close_saga(Outcome::Failed)?;
         if !is_replaced(plan.see, target) {
             self.failures.note(plan.see, target, history.kind, why);
@@ -221,7 +221,7 @@ fn next_of_master(plan: &mut Plan<'_>) -> Result<Next, String> {
     if !plan.read_all_roles(see.term.since()) {
         return Ok(Next::Wait);
     }
-    if let Some(other) = rival(see) {
+    if let Some(other) = competing_master(see) {
         return Err(format!("{other} became a master meanwhile"));
     }
     Ok(match read_master(plan) {

@@ -19,7 +19,7 @@ impl Repair {
     /// Begins to repair one instance, if one needs it.
     pub(crate) fn consider(&mut self, plan: &mut Plan<'_>) -> Option<String> {
         let see = plan.see;
-        if let Some(why) = see.restart_in_doubt() {
+        if let Some(why) = see.unsettled_restart() {
             return Some(why);
         }
         self.renewals.look(plan);

@@ -178,7 +178,7 @@ pub(super) fn copies_last(see: &See<'_>, addr: &Addr) -> bool {
 pub(super) fn note_parted(plan: &mut Plan<'_>, addr: &Addr, facts: &Facts) -> bool {
     let parted = plan.see.is_parted(addr, facts);
     if parted {
-        plan.step(PARTED, addr, None);
+        plan.note_step(PARTED, addr, None);
     }
     parted
 }

@@ -8,7 +8,7 @@ use crate::knowledge::See;
 use crate::knowledge::amounts::NOTHING_SHARE;
 use crate::knowledge::diagnosis::Diagnosis;
 use crate::plan::Plan;
-use crate::plan::heir::Heir;
+use crate::plan::adoption::Adoption;
 use crate::record::Kind;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -82,8 +82,8 @@ impl Repair {
         if plan.awaits_all_counts(since) {
             return Err(format!("{what}; asking every instance how much data it has"));
         }
-        if let Some(heir) = see.lost_heir(facts) {
-            propose_adoption(plan, heir);
+        if let Some(manual) = see.crashed_manual_master(facts) {
+            propose_adoption(plan, manual);
             return Err(what);
         }
         if let Some(why) = objection(see, facts, restarted, &what) {
@@ -121,23 +121,23 @@ impl Repair {
 /// What is done instead of a repair, unless it is certain that there is no such master.
 fn adopt_successor(plan: &mut Plan<'_>, since: Time, what: &str) -> Result<(), String> {
     let see = plan.see;
-    match plan.seek_heir(since) {
-        Heir::None => Ok(()),
-        Heir::Asking => Err(format!("{what}; asking every instance for its role and its data")),
-        Heir::Outweighed { by, keys } => Err(format!(
+    match plan.seek_adoption(since) {
+        Adoption::None => Ok(()),
+        Adoption::Asking => Err(format!("{what}; asking every instance for its role and its data")),
+        Adoption::Outweighed { by, keys } => Err(format!(
             "{what}, which has much less data than {by} with {}: choose the master with a failover",
             see.manners().amount(keys)
         )),
-        Heir::Found(heir) => {
-            propose_adoption(plan, heir);
+        Adoption::Found(manual) => {
+            propose_adoption(plan, manual);
             Err(what.to_owned())
         }
     }
 }
 
-fn propose_adoption(plan: &mut Plan<'_>, heir: &Addr) {
-    let (entry, history) = plan.see.adopt(heir, Diagnosis::MasterBecameReplica);
-    let what = format!("{heir} is adopted as the master of {}", plan.see.name);
+fn propose_adoption(plan: &mut Plan<'_>, master: &Addr) {
+    let (entry, history) = plan.see.adopt(master, Diagnosis::MasterBecameReplica);
+    let what = format!("{master} is adopted as the master of {}", plan.see.name);
     plan.propose(what, entry, Some(history));
 }
 
@@ -166,12 +166,12 @@ fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Optio
              failover, or make {master} a master again"
         ));
     }
-    if let Some(other) = rival(see) {
+    if let Some(other) = competing_master(see) {
         return Some(format!(
             "{what}, and the master {other} may lack some of its data: choose the master with a failover, or point {master} back"
         ));
     }
-    if let Some(why) = see.restart_in_doubt() {
+    if let Some(why) = see.unsettled_restart() {
         return Some(why);
     }
     if let Some(of) = followed.filter(|of| replays_lost_log(see, facts, of)) {
@@ -208,12 +208,12 @@ fn replays_lost_log(see: &See<'_>, facts: &Facts, of: &Addr) -> bool {
 
 /// A master that prevents the recorded master, now a replica, from being promoted again: it has the same data, or the
 /// recorded master follows it. A master that merely returned is made a replica afterwards.
-pub(super) fn rival<'a>(see: &'a See<'_>) -> Option<&'a Addr> {
+pub(super) fn competing_master<'a>(see: &'a See<'_>) -> Option<&'a Addr> {
     let followed = see.master_facts().and_then(|facts| see.record.followed_by(facts));
     see.other_addrs().find_map(|addr| {
         let facts = see.current(addr).filter(|facts| facts.takes_writes())?;
-        let is_heir = facts.replication_id.is_none() || see.is_heir(facts);
+        let is_adoptable = facts.replication_id.is_none() || see.is_adoptable(facts);
         let is_followed = followed == Some(addr) && !see.follows_by_old_file();
-        ((is_heir || is_followed) && !see.has_old_role(addr)).then_some(addr)
+        ((is_adoptable || is_followed) && !see.has_old_role(addr)).then_some(addr)
     })
 }

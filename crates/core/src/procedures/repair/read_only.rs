@@ -51,7 +51,7 @@ impl Repair {
         let has_master = see.record.confirmed && !see.record.awaits_new_master();
         if see.manners().pause_ends
             || !has_master
-            || see.restart_in_doubt().is_some()
+            || see.unsettled_restart().is_some()
             || see.policy.has(Mutation::NobodyDemoted)
         {
             return;

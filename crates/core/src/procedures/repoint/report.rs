@@ -31,11 +31,11 @@ pub(super) fn report_repointed(
     let second = plan.end_second_master(addr, Some(facts));
     let had_clients = second.is_some() || plan.see.record.switched_from() == Some(addr);
     if let Some((note, _)) = second {
-        plan.step("demoted", addr, Some(note));
+        plan.note_step("demoted", addr, Some(note));
     }
-    plan.step("repointed", addr, None);
+    plan.note_step("repointed", addr, None);
     if had_clients && cut_clients(facts, warnings) {
-        plan.step("clients_cut", addr, None);
+        plan.note_step("clients_cut", addr, None);
     }
     let sentence = format!("{addr} was told to follow the new master {}", plan.see.record.master);
     plan.publish(What::Repointed { addr: addr.clone() }, sentence);

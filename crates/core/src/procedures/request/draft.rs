@@ -33,7 +33,7 @@ pub(super) fn draft_switchover(
             "{old} does not answer as a master: a switchover needs a healthy master, a failover does not"
         ));
     };
-    if let Some(why) = see.restart_in_doubt() {
+    if let Some(why) = see.unsettled_restart() {
         return refused(why);
     }
     let election = elect(&see.contest_since_death());
@@ -209,7 +209,7 @@ fn judge_old_master(
     let chosen = change.to.as_ref().and_then(|to| successor_named(see, to).ok());
     let saves_data = chosen.is_some_and(|to| see.keys_at_risk(to).is_some());
     let mut warnings = Vec::new();
-    let state = match (see.sees_dead(), see.restart_in_doubt()) {
+    let state = match (see.sees_dead(), see.unsettled_restart()) {
         (Some(seen), _) => {
             if see.is_death_disputed() {
                 warnings.push(format!(

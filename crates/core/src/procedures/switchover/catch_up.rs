@@ -64,7 +64,7 @@ impl SwitchoverState {
             return Ok(false);
         }
         if !std::mem::replace(&mut self.pause.is_caught_up, true) {
-            plan.step("offsets_equal", target, Some(format!("at offset {offset}")));
+            plan.note_step("offsets_equal", target, Some(format!("at offset {offset}")));
         }
         Ok(true)
     }
@@ -108,7 +108,7 @@ impl SwitchoverState {
     pub(super) fn pause_ended(&mut self, plan: &mut Plan<'_>, addr: &Addr, result: &CommandResult) {
         match result {
             CommandResult::Done { facts, .. } => {
-                plan.step("write_paused", addr, Some(format!("at offset {}", facts.offset)));
+                plan.note_step("write_paused", addr, Some(format!("at offset {}", facts.offset)));
                 self.pause.offset = Some(facts.offset);
             }
             CommandResult::Refused(why) => {

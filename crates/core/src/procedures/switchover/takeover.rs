@@ -35,7 +35,7 @@ impl SwitchoverState {
                 return ask_soon(plan, target);
             }
             Some(_) => {
-                plan.step("promote_sent", target, None);
+                plan.note_step("promote_sent", target, None);
                 let promote = see.promote_command(target, elected.cloned(), Some(offset));
                 return plan.command(target, promote, Owner::Switchover(SwitchStep::Promote));
             }

@@ -22,7 +22,7 @@ impl SwitchoverState {
     /// still be queued in its socket, it is demoted as soon as it is seen.
     pub(super) fn begin_undoing(&mut self, plan: &mut Plan<'_>, target: &Addr, why: String) {
         let see = plan.see;
-        plan.step("failed", target, Some(why.clone()));
+        plan.note_step("failed", target, Some(why.clone()));
         let Some(mut saga) = plan.saga() else { return };
         saga.phase = Phase::Undoing;
         saga.history.add_reason(&why);
@@ -65,7 +65,7 @@ impl SwitchoverState {
             End::Undone => ("undone", Outcome::Undone, None),
             End::MasterGone(why) | End::Halted(why) => ("failed", Outcome::Failed, Some(why)),
         };
-        plan.step(step, &see.record.master, failure.or(self.abort_reason.as_ref()).cloned());
+        plan.note_step(step, &see.record.master, failure.or(self.abort_reason.as_ref()).cloned());
         let Some((mut entry, mut history)) = plan.close_saga(outcome) else { return };
         for why in self.abort_reason.iter().chain(failure) {
             if !history.reason.contains(why) {

@@ -5,7 +5,7 @@ use crate::addr::Addr;
 use crate::time::Time;
 
 /// What is known of a master that may have taken the place of the recorded one.
-pub(crate) enum Heir<'a> {
+pub(crate) enum Adoption<'a> {
     /// Roles or key counts are awaited.
     Asking,
     /// There is no such master, or none without doubt.
@@ -18,16 +18,16 @@ pub(crate) enum Heir<'a> {
 
 impl<'a> Plan<'a> {
     /// Judges by what all instances report at `since` or later, and asks for what is missing.
-    pub(crate) fn seek_heir(&mut self, since: Time) -> Heir<'a> {
+    pub(crate) fn seek_adoption(&mut self, since: Time) -> Adoption<'a> {
         let see = self.see;
         if !self.read_all_roles(since) {
-            return Heir::Asking;
+            return Adoption::Asking;
         }
-        let Some(heir) = see.made_by_hand(since) else { return Heir::None };
+        let Some(manual) = see.manual_master(since) else { return Adoption::None };
         if self.awaits_all_counts(since) {
-            return Heir::Asking;
+            return Adoption::Asking;
         }
-        see.outweighs_heir(heir)
-            .map_or(Heir::Found(heir), |(by, keys)| Heir::Outweighed { by, keys })
+        see.outweighs_manual_master(manual)
+            .map_or(Adoption::Found(manual), |(by, keys)| Adoption::Outweighed { by, keys })
     }
 }

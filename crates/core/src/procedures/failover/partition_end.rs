@@ -18,7 +18,7 @@ const ACCEPTS_WITHIN: Duration = Duration::from_millis(500);
 
 /// Whether this leader has lacked the votes or the replicas to replace a master that it does not reach.
 #[derive(Debug, Default)]
-pub(super) struct Reunion {
+pub(super) struct PartitionEnd {
     /// The failure of the master, by its first sign, during which it lacks them now.
     apart_during: Option<Time>,
     /// When it last had both.
@@ -26,7 +26,7 @@ pub(super) struct Reunion {
     pause_until: Time,
 }
 
-impl Reunion {
+impl PartitionEnd {
     /// Notes what this leader has now. Returns the end of the pause while it lasts.
     pub(super) fn update(
         &mut self,
