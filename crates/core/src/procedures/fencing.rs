@@ -41,8 +41,9 @@ pub(crate) struct Fences {
 }
 
 impl Fences {
-    /// Forgets a removal that was cancelled.
+    /// Forgets what no longer applies.
     pub(crate) fn expire(&mut self, see: &See<'_>) {
+        self.retries.expire(see);
         if see.record.leaving.is_none() {
             self.removal = Removal::default();
         }

@@ -18,6 +18,49 @@ fn a_server_that_refuses_the_setting_is_reported_and_retried_with_backoff() {
 }
 
 #[test]
+fn a_server_that_refused_the_setting_gets_it_as_soon_as_it_has_restarted() {
+    let mut desk = Desk::new(2);
+    desk.server(2).fence_refusal = Some("-NOPERM");
+    desk.configure(fenced());
+    desk.pass(400_000);
+    desk.kill(2);
+    desk.server(2).fence_refusal = None;
+    desk.start(2);
+    desk.pass(3_000);
+    assert_fenced(&desk, 1, "it has restarted with the permission");
+}
+
+#[test]
+fn a_server_without_a_config_file_is_fenced_at_once_after_every_restart() {
+    let mut desk = Desk::new(2);
+    desk.server(2).file = None;
+    desk.configure(fenced());
+    desk.pass(5_000);
+    for restart in 1..=5 {
+        desk.kill(2);
+        desk.start(2);
+        desk.pass(3_000);
+        assert_eq!(desk.settings(), [ON; 3], "after restart {restart}");
+    }
+}
+
+#[test]
+fn a_server_at_a_forgotten_address_does_not_inherit_its_pauses() {
+    let mut desk = Desk::new(2);
+    desk.server(2).file = None;
+    desk.configure(fenced());
+    desk.pass(400_000);
+    desk.kill(2);
+    desk.pass(3_000);
+    assert_eq!(desk.ask(Request::Forget { group: group(), addr: addr(2) }), Answer::Done);
+    desk.start(2);
+    desk.pass(3_000);
+    desk.server(2).file = Some(FORMER);
+    desk.pass(10_000);
+    assert_fenced(&desk, 1, "the new server may write a file");
+}
+
+#[test]
 fn a_slow_server_is_not_said_to_lack_a_permission() {
     let mut desk = Desk::new(2);
     desk.server(2).fence_refusal = Some("it did not answer before the deadline");

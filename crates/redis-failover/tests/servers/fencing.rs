@@ -245,9 +245,12 @@ fn a_server_that_cannot_write_its_config_is_fenced_and_reported_as_not_durable()
         for server in group.servers() {
             wait_for_setting(server, FENCED);
         }
-        group.replicas[0].kill9();
-        group.replicas[0].restart();
-        wait_for_setting(&group.replicas[0], FENCED);
+        // Restarts must not count as a fight with another program, whose pauses grow to minutes.
+        for _ in 0..6 {
+            group.replicas[0].kill9();
+            group.replicas[0].restart();
+            wait_for_setting(&group.replicas[0], FENCED);
+        }
     }
 }
 

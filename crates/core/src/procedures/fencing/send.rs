@@ -1,6 +1,7 @@
 //! Fencing commands, their results, and the messages for operators.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Fences;
@@ -8,6 +9,7 @@ use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::instance::MinReplicas;
+use crate::knowledge::See;
 use crate::notice::What;
 use crate::plan::Plan;
 use crate::plan::backoff::Backoff;
@@ -20,36 +22,51 @@ const FORGIVEN_AFTER: Duration = Duration::from_secs(3600);
 
 /// When the leader may send each instance its setting again.
 #[derive(Debug, Default)]
-pub(super) struct FenceRetries {
+pub(super) struct FenceRetries(BTreeMap<Addr, FencePauses>);
+
+/// What has gone wrong with the setting of one process.
+#[derive(Debug, Default)]
+struct FencePauses {
+    run_id: Option<Arc<str>>,
     /// The command failed.
-    failed: BTreeMap<Addr, Backoff>,
+    failed: Backoff,
     /// The setting was applied but not persisted. This does not delay a different setting.
-    unwritten: BTreeMap<Addr, Backoff>,
+    unwritten: Backoff,
     /// Another program changed the setting.
-    undone: BTreeMap<Addr, Backoff>,
-    /// Instances that were already reported as impossible to fence.
-    unable: BTreeSet<Addr>,
+    undone: Backoff,
+    /// The log has said that it cannot be fenced.
+    is_reported: bool,
 }
 
 impl FenceRetries {
+    /// Forgets the processes that have ended or left the group. The next one at that address gets its setting at once.
+    pub(super) fn expire(&mut self, see: &See<'_>) {
+        self.0.retain(|addr, pauses| {
+            see.watches.facts(addr).is_some_and(|facts| facts.run_id == pauses.run_id)
+        });
+    }
+
+    fn of(&mut self, see: &See<'_>, addr: &Addr) -> &mut FencePauses {
+        let new = || FencePauses { run_id: see.run_id_here(addr), ..FencePauses::default() };
+        self.0.entry(addr.clone()).or_insert_with(new)
+    }
+
     /// The instances whose last command failed, and until when each gets no other.
     pub(super) fn waiting(&self, now: Time) -> impl Iterator<Item = (&Addr, Time)> {
-        self.failed.iter().filter_map(move |(addr, backoff)| Some((addr, backoff.pause_end(now)?)))
+        self.0.iter().filter_map(move |(addr, pauses)| Some((addr, pauses.failed.pause_end(now)?)))
     }
 
     /// Sends the decided setting to the next instance that lacks it, the master last.
     pub(super) fn send_next(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         for (addr, why) in see.unable_to_fence() {
-            if self.unable.insert(addr.clone()) {
+            if !std::mem::replace(&mut self.of(see, addr).is_reported, true) {
                 plan.warn(addr, format!("{addr} cannot be fenced: {why}"));
             }
         }
         let mut waits = Vec::new();
         for addr in see.other_addrs().chain([&see.record.master]) {
-            let Some(fenced) = see.record.fenced(addr) else {
-                continue;
-            };
+            let Some(fenced) = see.record.fenced(addr) else { continue };
             let Some(actual) = see.fence_of(addr) else { continue };
             let is_set = actual.set == fenced.set;
             if is_set && fenced.kept == Kept::Written {
@@ -57,11 +74,10 @@ impl FenceRetries {
             }
             // Another program changed it since, or it restarted without it.
             let is_undone = !is_set && fenced.kept != Kept::Unknown;
-            let backoffs = if is_undone { &self.undone } else { &self.failed };
-            let backoffs = [backoffs.get(addr), self.unwritten.get(addr).filter(|_| is_set)];
-            if let Some(until) =
-                backoffs.iter().flatten().filter_map(|backoff| backoff.pause_end(see.now)).max()
-            {
+            let pauses = self.of(see, addr);
+            let last = if is_undone { pauses.undone } else { pauses.failed };
+            let unwritten = pauses.unwritten.pause_end(see.now).filter(|_| is_set);
+            if let Some(until) = last.pause_end(see.now).max(unwritten) {
                 waits.push(until);
                 continue;
             }
@@ -74,11 +90,8 @@ impl FenceRetries {
     }
 
     fn note_failed(&mut self, plan: &mut Plan<'_>, addr: &Addr, why: &str) {
-        let pause = self.failed.entry(addr.clone()).or_default().fail(
-            plan.see.now,
-            &plan.see.policy,
-            Duration::MAX,
-        );
+        let see = plan.see;
+        let pause = self.of(see, addr).failed.fail(see.now, &see.policy, Duration::MAX);
         let advice = match why.contains("NOPERM") {
             true => " (the user of redis-failover needs the permission for CONFIG SET)",
             false => "",
@@ -93,7 +106,7 @@ impl FenceRetries {
     /// Another program changed the setting. It is set again, with a longer pause each time.
     fn note_undone(&mut self, plan: &mut Plan<'_>, addr: &Addr, found: u32, set: MinReplicas) {
         let (now, policy) = (plan.see.now, &plan.see.policy);
-        let backoff = self.undone.entry(addr.clone()).or_default();
+        let backoff = &mut self.of(plan.see, addr).undone;
         if backoff.pause_end(now - FORGIVEN_AFTER).is_none() {
             // Skip the first, short pause: the other program may answer at once.
             *backoff = Backoff::default();
@@ -149,23 +162,20 @@ impl Fences {
         };
         let MinReplicas { to_write, max_lag_secs } = fenced.set;
         let setting = format!("min-replicas-to-write of {addr} is {to_write}");
+        let pauses = self.retries.of(see, addr);
+        pauses.failed = Backoff::default();
         let (kept, what, sentence) = if warnings.is_empty() {
-            self.retries.unwritten.remove(addr);
+            pauses.unwritten = Backoff::default();
             let what = What::Fenced { addr: addr.clone(), to_write };
             (Kept::Written, what, format!("{setting}, with a max-lag of {max_lag_secs} s"))
         } else {
-            self.retries.unwritten.entry(addr.clone()).or_default().fail(
-                see.now,
-                &see.policy,
-                Duration::MAX,
-            );
+            pauses.unwritten.fail(see.now, &see.policy, Duration::MAX);
             let why = warnings.join("; ");
             let sentence = format!(
                 "{setting} only until it restarts: {why}; start it with a configuration file that it may write"
             );
             (Kept::Lost { why }, What::Warned { addr: Some(addr.clone()) }, sentence)
         };
-        self.retries.failed.remove(addr);
         if see.record.leaving.is_some() {
             self.removal.note_restored(addr);
         }
