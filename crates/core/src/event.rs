@@ -20,7 +20,7 @@ use crate::view::{Death, How, State};
 pub type ProbeSeq = u64;
 /// Numbers the commands of one group.
 pub type CommandId = u64;
-/// Numbers the requests of one node's shell.
+/// Numbers the requests of one node's driver.
 pub type RequestId = u64;
 
 /// Names a proposal of this node.

@@ -1,8 +1,8 @@
 //! One group: what is known of it, and which procedure acts on that.
 //!
 //! An event updates the `Knowledge`; if it brought news, `Group::step` runs, on every node. On the leader it goes on to
-//! `Lead::act`, the only place that chooses among the `procedures`. Each of them reads the group through `See`, and acts
-//! through a `Plan`.
+//! `Lead::act`, the only place where one of the `procedures` begins a change of servers. Each of them reads the group through
+//! `See`, and acts through a `Plan`.
 //!
 //! A server is changed in this order: the leader proposes the change, the broker commits it, the leader commands the server
 //! and proposes the result. Until the change is finished the record has it as a `Saga`, so a new leader can continue it.
@@ -12,7 +12,7 @@
 //! 1. The connection to the master ends, and the next one is refused. [`Group::ended`] and [`Group::probed`] receive these
 //!    events; the replicas are probed at the same time.
 //! 2. `Lead::begin` finds that this node sees the master dead: `See::sees_dead`.
-//! 3. `Failover::consider` waits until a quorum of the nodes sees it dead too, and no replica still hears from it.
+//! 3. `Failover::consider` waits until a quorum of the nodes sees it dead too, and the replicas have lost their links.
 //! 4. `Failover::elect_and_vet` chooses the most advanced replica (`elect`) and asks the hooks. `Failover::vetted` receives
 //!    their answer, and proposes the failover under a new epoch.
 //! 5. [`Group::committed`] receives the decision, and `Lead::continue_saga` finds it in the record. `Failover::promote` counts
@@ -22,8 +22,9 @@
 //! 7. `Repoint::look` points the other replicas at the new master, and closes the saga.
 //!
 //! A new leader that finds the saga at step 5 reads the candidate first. If that is a master, it goes on with step 6; if it is
-//! a replica, with step 5. If it stays silent, the next candidate is tried under a new epoch. If there is none, the failover
-//! has failed, and `on_failed_failover` says whether the group is halted.
+//! a replica, with step 5. If it stays silent, the next candidate is tried under a new epoch; the last one is awaited while it
+//! is up, for `failover_timeout` at most. Then the failover has failed. If it may have changed a server and the old master is
+//! not back, `on_failed_failover` says whether the group is halted.
 
 use std::sync::Arc;
 

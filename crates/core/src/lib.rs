@@ -48,7 +48,7 @@
 //! Reading order: [`event`] and [`action`], then [`group`], whose first page leads through a failover function by function.
 //! Below it are `procedures.rs` (what the leader does), `plan.rs` (how it acts) and `knowledge.rs` (what it reads).
 //! [`fleet`] has many groups; [`watch`] turns probes into *up* and *down* for one instance; [`record`] is what nodes agree on;
-//! [`policy`] has every number; `schedule.rs` explains when instances are probed.
+//! [`policy`] has the settings; `schedule.rs` explains when instances are probed.
 
 pub mod action;
 pub mod addr;

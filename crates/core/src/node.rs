@@ -80,7 +80,7 @@ impl fmt::Debug for GroupName {
 
 /// The fencing token: the term (Raft), lease (etcd) or session (ZooKeeper) under which something was decided.
 ///
-/// It only grows. Every proposal and every command to a server carries it, and the shell checks it right before the
+/// It only grows. Every proposal and every command to a server carries it, and the driver checks it right before the
 /// write: what was decided under an older one is not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -130,7 +130,7 @@ pub struct Policy {
     pub reconnect_interval_max: Duration,
     /// How long the rapid reconnects continue after a connection ended.
     pub reconnect_dense: Duration,
-    /// Longest pause between two probes of an instance that is known to be dead.
+    /// Pause between two probes of an instance that has been dead for `reconnect_dense`. It is longer if thousands are dead.
     pub dead_interval: Duration,
     /// A loop that was woken later than this was stalled: silence during that time proves nothing.
     pub stall_limit: Duration,

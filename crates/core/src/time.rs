@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// A moment, in microseconds since the Unix epoch.
 ///
-/// The shell anchors it to the wall clock once, at its start, and lets it run with the monotonic clock from there:
+/// The driver anchors it to the wall clock once, at its start, and lets it run with the monotonic clock from there:
 /// differences are exact, it never goes back, and it can be printed as a date. A wall clock that is set forward later is
 /// followed, one that is set back is not.
 #[derive(

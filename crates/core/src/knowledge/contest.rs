@@ -58,6 +58,6 @@ impl See<'_> {
 
     /// The election for a master that this node sees dead. Any other master is assumed to die now, even if it is in trouble.
     pub(crate) fn contest_since_death(&self) -> Contest<'_> {
-        self.contest(self.sees_dead().map(|seen| seen.sign))
+        self.contest(self.sees_dead().map(|seen| seen.first_sign))
     }
 }

@@ -24,7 +24,7 @@ const PING_MARGIN: Duration = Duration::from_secs(2);
 pub(crate) struct SeenDeath {
     pub(crate) death: Death,
     /// The first sign of it.
-    pub(crate) sign: Time,
+    pub(crate) first_sign: Time,
     /// Since when it counts as down.
     pub(crate) down: Time,
 }
@@ -35,21 +35,24 @@ impl See<'_> {
         let watch = self.master()?;
         let (now, policy) = (self.now, &self.policy);
         if let Some(death) = watch.death() {
-            let sign = watch.trouble_since().unwrap_or(watch.since());
+            let first_sign = watch.trouble_since().unwrap_or(watch.since());
             let down = match death {
-                Death::Refusing => sign + policy.crash_down_time,
-                Death::Hung | Death::Unreachable | Death::Loading => sign + policy.max_down_time,
-                Death::Emptied => sign,
+                Death::Refusing => first_sign + policy.crash_down_time,
+                Death::Hung | Death::Unreachable | Death::Loading => {
+                    first_sign + policy.max_down_time
+                }
+                Death::Emptied => first_sign,
             };
-            return Some(SeenDeath { death, sign, down: down.min(now) });
+            return Some(SeenDeath { death, first_sign, down: down.min(now) });
         }
-        if let Some(sign) = watch.loading_since() {
-            let down = sign + policy.max_loading_time;
-            return (now >= down).then_some(SeenDeath { death: Death::Loading, sign, down });
+        if let Some(first_sign) = watch.loading_since() {
+            let down = first_sign + policy.max_loading_time;
+            return (now >= down).then_some(SeenDeath { death: Death::Loading, first_sign, down });
         }
-        let sign = watch.process_since();
-        let emptied = SeenDeath { death: Death::Emptied, sign, down: sign };
-        let isolated = |sign| SeenDeath { death: Death::Unreachable, sign, down: sign };
+        let first_sign = watch.process_since();
+        let emptied = SeenDeath { death: Death::Emptied, first_sign, down: first_sign };
+        let isolated =
+            |first_sign| SeenDeath { death: Death::Unreachable, first_sign, down: first_sign };
         self.reign.is_emptied().then_some(emptied).or(self.reign.isolated_since().map(isolated))
     }
 

@@ -84,19 +84,19 @@ impl See<'_> {
         })
     }
 
-    /// Until when and why earlier failovers delay the replacement of a master that has been dead since `sign`.
-    pub(crate) fn failover_delay(&self, death: Death, sign: Time) -> Option<(Time, String)> {
+    /// Until when and why earlier failovers delay the replacement of a master that has been dead since `first_sign`.
+    pub(crate) fn failover_delay(&self, death: Death, first_sign: Time) -> Option<(Time, String)> {
         let (now, policy, flapping) = (self.now, &self.policy, self.describe_flapping());
         let may_be_alive = match death {
             // Its replicas are wiped within a second: there is nothing left to wait for.
             Death::Emptied => return None,
             Death::Refusing | Death::Loading => false,
             Death::Hung => true,
-            // In a group that flaps the cooldown stays: the wait for a restart would count from `sign`, which may be long
+            // In a group that flaps the cooldown stays: the wait for a restart would count from `first_sign`, which may be long
             // before the crash.
             Death::Unreachable => flapping.is_some() || !self.is_crash_reported(),
         };
-        let down_at = sign + policy.max_down_time;
+        let down_at = first_sign + policy.max_down_time;
         if now < down_at && flapping.is_some() {
             return Some(down_at).zip(flapping);
         }

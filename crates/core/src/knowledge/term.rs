@@ -194,12 +194,12 @@ impl PeerReport {
         self.dead.filter(|_| self.master == *master)
     }
 
-    /// Whether it says since `sign` that this master is dead. A report about the previous master does not count, as from a
+    /// Whether it says since `first_sign` that this master is dead. A report about the previous master does not count, as from a
     /// node whose record is behind.
-    pub(crate) fn says_dead(&self, master: &Addr, sign: Time, policy: &Policy) -> bool {
+    pub(crate) fn says_dead(&self, master: &Addr, first_sign: Time, policy: &Policy) -> bool {
         self.dead.is_some()
             && (self.master == *master || policy.has(Mutation::VotesForAnother))
-            && (self.asked_at >= sign || policy.has(Mutation::StaleVotes))
+            && (self.asked_at >= first_sign || policy.has(Mutation::StaleVotes))
     }
 
     /// Whether it sees each of these instances down or without data of the group; `None` when it does not know one of them.

@@ -156,7 +156,7 @@ fn write_gap(see: &See<'_>, history: &HistoryEntry) -> Duration {
     }
     let dead_since = if history.kind == Kind::ManualFailover {
         // The request may have come long after the death.
-        see.sees_dead().map(|seen| seen.sign)
+        see.sees_dead().map(|seen| seen.first_sign)
     } else {
         // This node may have learned late of another leader's decision. Silence may have been only on its own path.
         see.master().and_then(Watch::refused_since).filter(|_| history.leader != *see.ctx.me)

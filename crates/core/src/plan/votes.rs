@@ -81,38 +81,39 @@ impl See<'_> {
         was_read && self.quorum().is_ok_and(|quorum| votes < quorum)
     }
 
-    /// Whether a node has answered since `sign`, without a vote. That holds while it is asked again because of a hint.
-    fn denies(&self, node: &NodeId, sign: Time) -> bool {
-        let since = sign.max(self.now - self.policy.testimony_age_max);
+    /// Whether a node has answered since `first_sign`, without a vote. That holds while it is asked again because of a hint.
+    fn denies(&self, node: &NodeId, first_sign: Time) -> bool {
+        let since = first_sign.max(self.now - self.policy.testimony_age_max);
         let was_lately = |report: &PeerReport| report.is_outdated() && report.answered_at >= since;
-        self.report_since(node, sign).is_some() || self.term.report(node).is_some_and(was_lately)
+        self.report_since(node, first_sign).is_some()
+            || self.term.report(node).is_some_and(was_lately)
     }
 
-    /// The report of a node, if it is a vote against the master since `sign`.
-    fn vote_of(&self, node: &NodeId, sign: Time) -> Option<&PeerReport> {
+    /// The report of a node, if it is a vote against the master since `first_sign`.
+    fn vote_of(&self, node: &NodeId, first_sign: Time) -> Option<&PeerReport> {
         let report = self.report_since(node, Time::ZERO)?;
-        report.says_dead(&self.record.master, sign, &self.policy).then_some(report)
+        report.says_dead(&self.record.master, first_sign, &self.policy).then_some(report)
     }
 }
 
 impl Plan<'_> {
-    /// Counts the voters that see the master down since `sign`, and asks those that do not, or not any more.
-    pub(crate) fn count_votes(&mut self, sign: Time) -> Votes {
+    /// Counts the voters that see the master down since `first_sign`, and asks those that do not, or not any more.
+    pub(crate) fn count_votes(&mut self, first_sign: Time) -> Votes {
         let see = self.see;
         let quorum = match see.quorum() {
             Ok(quorum) => quorum,
             Err(why) => return Votes { why_no_quorum: Some(why), silent: true, again_at: None },
         };
-        self.ask_voters(sign);
+        self.ask_voters(first_sign);
         let (mut votes, mut denials) = (see.own_vote(), 0);
         let mut others = Vec::new();
         let mut again_at = None;
         for node in see.other_voters() {
-            let mut due = self.next_question_at(node, sign);
-            if let Some(vote) = see.vote_of(node, sign) {
+            let mut due = self.next_question_at(node, first_sign);
+            if let Some(vote) = see.vote_of(node, first_sign) {
                 votes += 1;
                 due = due.max(vote.renew_at(&see.policy));
-            } else if see.denies(node, sign) {
+            } else if see.denies(node, first_sign) {
                 denials += 1;
                 others.push(format!("{node} does not"));
             } else {
@@ -132,7 +133,10 @@ impl Plan<'_> {
     /// Votes that only explain why nothing is done may be older: a group that waits for a candidate for hours need not ask
     /// all voters all the time. A vote lasts for two round trips at least, or none from a distant node would ever be young
     /// enough. Where this node's own connections are refused at this moment, the time that the answer took is not counted.
-    pub(crate) fn renews_old_votes(&mut self, SeenDeath { death, sign, .. }: SeenDeath) -> bool {
+    pub(crate) fn renews_old_votes(
+        &mut self,
+        SeenDeath { death, first_sign, .. }: SeenDeath,
+    ) -> bool {
         let (see, policy) = (self.see, &self.see.policy);
         let Ok(quorum) = see.quorum() else { return false };
         let is_old = |vote: &PeerReport| {
@@ -140,7 +144,8 @@ impl Plan<'_> {
             let age_max = policy.vote_age_max.max(vote.round_trip * 2);
             see.now.since(since) > age_max && !policy.has(Mutation::StaleVotes)
         };
-        let votes = || see.other_voters().filter_map(|node| Some((node, see.vote_of(node, sign)?)));
+        let votes =
+            || see.other_voters().filter_map(|node| Some((node, see.vote_of(node, first_sign)?)));
         if see.own_vote() + votes().filter(|(_, vote)| !is_old(vote)).count() >= quorum {
             return false;
         }
@@ -190,15 +195,16 @@ impl Plan<'_> {
         agree
     }
 
-    /// Asks the voters that did not say since `sign` that the master is down, each when its turn has come. All of them,
+    /// Asks the voters that did not say since `first_sign` that the master is down, each when its turn has come. All of them,
     /// when an instance can be reached only through one of them.
-    pub(crate) fn ask_voters(&mut self, sign: Time) {
+    pub(crate) fn ask_voters(&mut self, first_sign: Time) {
         let see = self.see;
         let misses_replica = see.misses_replica();
         for node in see.other_voters() {
-            let agrees =
-                see.vote_of(node, sign).is_some_and(|vote| vote.renew_at(&see.policy) > see.now);
-            if (misses_replica || !agrees) && self.next_question_at(node, sign) <= see.now {
+            let agrees = see
+                .vote_of(node, first_sign)
+                .is_some_and(|vote| vote.renew_at(&see.policy) > see.now);
+            if (misses_replica || !agrees) && self.next_question_at(node, first_sign) <= see.now {
                 self.ask_voter(node);
             }
         }
@@ -241,14 +247,15 @@ impl Plan<'_> {
     }
 
     /// When a node is to be asked next: at once, when it was not asked since the sign; after a pause, when it answered.
-    fn next_question_at(&self, node: &NodeId, sign: Time) -> Time {
+    fn next_question_at(&self, node: &NodeId, first_sign: Time) -> Time {
         let (now, policy) = (self.see.now, &self.see.policy);
         if let Some(asked) = self.voters.0.get(node) {
             return asked.last + policy.testimony_timeout;
         }
-        let report = self.see.term.report(node).filter(|report| report.asked_at >= sign);
+        let report = self.see.term.report(node).filter(|report| report.asked_at >= first_sign);
         let pause = || {
-            (now.since(sign) / 10).clamp(policy.testimony_interval, policy.testimony_age_max / 2)
+            (now.since(first_sign) / 10)
+                .clamp(policy.testimony_interval, policy.testimony_age_max / 2)
         };
         report.map_or(now, |report| report.answered_at + pause())
     }

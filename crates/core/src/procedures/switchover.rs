@@ -261,7 +261,7 @@ impl SwitchoverState {
             None => {
                 self.demotion_unknown = Some(since);
                 let Some(seen) = see.sees_dead() else { return false };
-                let votes = plan.count_votes(seen.sign);
+                let votes = plan.count_votes(seen.first_sign);
                 self.retry_at = votes.again_at.unwrap_or(self.retry_at);
                 // The old master is dead, demoted or not. The candidate caught up with it while writes were paused.
                 self.demoted =

@@ -17,7 +17,7 @@ use crate::time::Time;
 /// The delivery state of this leader's hook events, by occurrence number.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deliveries {
-    /// Occurrences that were handed to the shell for delivery.
+    /// Occurrences that were handed to the driver for delivery.
     handed_out: BTreeSet<u64>,
     /// Deliveries that are not in the record yet.
     by_number: BTreeMap<u64, DeliveredTo>,
@@ -30,7 +30,7 @@ enum DeliveredTo {
 }
 
 impl Deliveries {
-    /// Marks an occurrence as handed to the shell. Returns `false` if it already was.
+    /// Marks an occurrence as handed to the driver. Returns `false` if it already was.
     pub(crate) fn hand_out(&mut self, number: u64) -> bool {
         self.handed_out.insert(number)
     }

@@ -49,10 +49,10 @@ impl See<'_> {
             let why = format!("{died}, and no replica can take over: {reasons}");
             return (Diagnosis::NoEligibleReplica, why);
         }
-        let sign = watch.trouble_since().unwrap_or(watch.since());
+        let first_sign = watch.trouble_since().unwrap_or(watch.since());
         let is_flapping = self.describe_flapping().is_some();
-        match self.failover_delay(death, sign) {
-            Some((_, why)) if is_flapping && self.now < sign + self.policy.max_down_time => {
+        match self.failover_delay(death, first_sign) {
+            Some((_, why)) if is_flapping && self.now < first_sign + self.policy.max_down_time => {
                 (Diagnosis::Flapping, format!("{died}; {why}"))
             }
             Some((_, why)) => (Diagnosis::of_death(death), format!("{died}; {why}")),

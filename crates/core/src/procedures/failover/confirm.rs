@@ -22,7 +22,7 @@ impl Failover {
         if saga.forced || policy.has(Mutation::DecisionsKeep) {
             return true;
         }
-        let Some(seen @ SeenDeath { death, sign, down }) = see.sees_dead() else {
+        let Some(seen @ SeenDeath { death, first_sign, down }) = see.sees_dead() else {
             // First wait for the master's next answer, or for its timeout.
             plan.wake_at(now + policy.check_interval);
             plan.seek_lost_data_through_voters();
@@ -33,7 +33,7 @@ impl Failover {
             // The operator's request replaces the votes of the other nodes.
             return true;
         }
-        let votes = plan.count_votes(sign);
+        let votes = plan.count_votes(first_sign);
         // A voter that sees it down only by its silence needs this long, also if the master has failed for a second time.
         let until =
             self.noticed_at(now).max(down) + policy.max_down_time + policy.corroboration_timeout;
@@ -192,7 +192,7 @@ fn why_outdated(see: &See<'_>, saga: &Saga, seen: SeenDeath, is_late: bool) -> O
     }) {
         return Some(format!("{} has other data than when it was elected", saga.target));
     }
-    let contest = Contest { tried: &saga.attempts, ..see.contest(Some(seen.sign)) };
+    let contest = Contest { tried: &saga.attempts, ..see.contest(Some(seen.first_sign)) };
     let best = elect_successor(&contest).chosen;
     if is_late && best.as_ref() != Some(&saga.target) {
         let why = "the other nodes agreed late, and another replica is more advanced now";

@@ -53,7 +53,7 @@ pub(super) struct Evidence<'a> {
     pub(super) relinks: &'a Relinks,
     pub(super) death: Death,
     /// When the master's trouble began.
-    pub(super) sign: Time,
+    pub(super) first_sign: Time,
     /// When the replicas were asked. Earlier reports do not count.
     pub(super) asked_at: Time,
     /// Replicas that have answered no node by then are not awaited any longer.
@@ -69,7 +69,7 @@ pub(super) struct Evidence<'a> {
 /// - *Unreachable*, or a refusal that a replica contradicts for a long time: a replica with its link up prevents the failover
 ///   while it hears from the master, and an idle master may be silent for one ping period.
 pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
-    let Evidence { see, death, sign, asked_at, .. } = *evidence;
+    let Evidence { see, death, first_sign, asked_at, .. } = *evidence;
     let (now, policy) = (see.now, &see.policy);
     if death == Death::Hung && !see.was_master_ever_heard() {
         // The master may be serving other clients: it may require TLS, or this is the port of another program.
@@ -80,7 +80,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
     }
     let links_count = death == Death::Refusing || see.may_serve_others(death);
     let is_new_refusal = match death == Death::Refusing {
-        true => now < sign + policy.max_down_time,
+        true => now < first_sign + policy.max_down_time,
         false => see.is_new_refusal_reported(),
     };
     let (mut ask, mut dissent, mut silent) = (Vec::new(), None, Vec::new());
@@ -105,14 +105,14 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
             dissent = dissent.or_else(|| earlier_sign_of_life(evidence, addr, watch));
         }
         let Some(facts) = facts else { continue };
-        let relinked_at = evidence.relinks.counts_at(addr, sign);
+        let relinked_at = evidence.relinks.counts_at(addr, first_sign);
         if let Some(at) = relinked_at.filter(|at| facts.asked_at < *at) {
             ask(at, at);
         } else if !links_count || !facts.link_up() || !see.follows_recorded(addr, facts) {
             // It does not speak for the master.
         } else if is_new_refusal {
             // Retry quickly at first. A replica that contradicts for longer will probably keep doing so.
-            let is_long = now >= sign + policy.corroboration_timeout;
+            let is_long = now >= first_sign + policy.corroboration_timeout;
             let pause =
                 if is_long { policy.reconnect_interval_max } else { policy.corroboration_interval };
             match node {
@@ -126,7 +126,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
             let Some(news) = sign_of_life(evidence, facts, &replica, heard) else { continue };
             dissent.get_or_insert(news);
             let quiet = Duration::from_secs(facts.link_last_io_secs().unwrap_or(0));
-            if heard <= Some(sign) || quiet >= policy.max_down_time.max(QUIET_MIN) {
+            if heard <= Some(first_sign) || quiet >= policy.max_down_time.max(QUIET_MIN) {
                 silent.push(addr.clone());
             }
         }
@@ -150,7 +150,7 @@ fn may_answer(watch: &Watch, asked_at: Time) -> bool {
 
 /// Whether a replica that owes a report is still awaited.
 fn has_time_to_answer(evidence: &Evidence<'_>, addr: &Addr, watch: &Watch) -> bool {
-    let Evidence { see, death, sign, asked_at, patient_until, .. } = *evidence;
+    let Evidence { see, death, first_sign, asked_at, patient_until, .. } = *evidence;
     if death != Death::Emptied {
         return see.now < patient_until || answers_other_nodes(evidence, addr, watch);
     }
@@ -158,7 +158,7 @@ fn has_time_to_answer(evidence: &Evidence<'_>, addr: &Addr, watch: &Watch) -> bo
     let silent_since = watch.trouble_since().or(watch.waits_since());
     let is_late = see.reached_by(addr).is_none()
         && silent_since.is_some_and(|since| see.now >= since + see.policy.corroboration_timeout);
-    let contest = Contest { read_after: Some(asked_at), ..see.contest(Some(sign)) };
+    let contest = Contest { read_after: Some(asked_at), ..see.contest(Some(first_sign)) };
     see.now < patient_until && !(is_late && elect_successor(&contest).chosen.is_some())
 }
 
@@ -178,7 +178,7 @@ fn earlier_sign_of_life(
 ) -> Option<(String, Time)> {
     let facts = watch.facts().filter(|_| watch.serves() || watch.is_in_doubt())?;
     let is_linked = facts.link_up() && evidence.see.follows_recorded(addr, facts);
-    let heard = watch.heard_master().filter(|at| is_linked && *at > evidence.sign)?;
+    let heard = watch.heard_master().filter(|at| is_linked && *at > evidence.first_sign)?;
     sign_of_life(evidence, facts, &addr.to_string(), Some(heard))
 }
 
@@ -189,16 +189,16 @@ fn sign_of_life(
     replica: &str,
     heard: Option<Time>,
 ) -> Option<(String, Time)> {
-    let Evidence { see, death, sign, .. } = *evidence;
+    let Evidence { see, death, first_sign, .. } = *evidence;
     let silence = see.silence_max();
     let again_at = see.now + see.policy.check_interval;
     // Evidence expires: a master that was heard after this node lost contact may have died since.
-    if let Some(heard) = heard.filter(|at| *at > sign && see.now < *at + silence) {
+    if let Some(heard) = heard.filter(|at| *at > first_sign && see.now < *at + silence) {
         return Some((format!("its replica {replica} received data from it at {heard}"), again_at));
     }
     // A master that hung before it became unreachable can be silent without being idle. A link that does not report its last
     // I/O stays up for ever, so a longer wait gives no more information.
-    let until = sign + silence;
+    let until = first_sign + silence;
     if death == Death::Hung || !facts.flavor.manners().tells_last_io || see.now >= until {
         return None;
     }

@@ -23,9 +23,9 @@ pub(super) struct Doubt {
 impl Failover {
     /// The master is down for this node: takes the next step towards its replacement.
     pub(crate) fn consider(&mut self, plan: &mut Plan<'_>, seen: SeenDeath) -> Option<String> {
-        let (see, SeenDeath { death, sign, down }) = (plan.see, seen);
+        let (see, SeenDeath { death, first_sign, down }) = (plan.see, seen);
         let (now, policy) = (see.now, &see.policy);
-        let votes = plan.count_votes(sign);
+        let votes = plan.count_votes(first_sign);
         plan.mark_view_changed(!self.is_doubting());
         let noticed_at = self.noticed_at(now);
         let asked_at =
@@ -41,7 +41,7 @@ impl Failover {
         let pause = pause
             .map(|until| (until, "checking whether the master can be reached again".to_owned()));
         let evidence =
-            Evidence { see, relinks: &self.relinks, death, sign, asked_at, patient_until };
+            Evidence { see, relinks: &self.relinks, death, first_sign, asked_at, patient_until };
         let because = match (corroborate(&evidence), votes.why_no_quorum) {
             (Corroboration::Ask(questions), missing) => {
                 send_questions(plan, questions, asked_at);
@@ -49,8 +49,8 @@ impl Failover {
             }
             (Corroboration::Contradicted { why, again_at: at, silent, ask }, missing) => {
                 again_at = at;
-                if missing.is_none() && now >= sign + policy.max_down_time {
-                    self.relinks.order(plan, sign, silent);
+                if missing.is_none() && now >= first_sign + policy.max_down_time {
+                    self.relinks.order(plan, first_sign, silent);
                 }
                 send_questions(plan, ask, asked_at);
                 plan.ask_replicas(at);
@@ -71,7 +71,7 @@ impl Failover {
             }
             (Corroboration::Dead, None) => {
                 self.end_dissent();
-                if let Some((until, why)) = see.failover_delay(death, sign).or(pause) {
+                if let Some((until, why)) = see.failover_delay(death, first_sign).or(pause) {
                     again_at = again_at.min(until);
                     why
                 } else if death == Death::Emptied && recount_master(plan) {

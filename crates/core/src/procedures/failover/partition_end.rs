@@ -40,14 +40,14 @@ impl PartitionEnd {
         let has_replica = see.other_addrs().any(|addr| see.serves(addr));
         if has_votes && has_replica {
             self.complete_at = see.now;
-            if self.apart_during.take() == Some(seen.sign) {
+            if self.apart_during.take() == Some(seen.first_sign) {
                 self.pause_until =
                     see.now + master.probe_gap(&see.policy).max(ATTEMPT_GAP) + ACCEPTS_WITHIN;
             }
         } else if see.now >= self.complete_at + GAP_MAX
             && (!has_replica || see.now >= seen.down + GAP_MAX)
         {
-            self.apart_during = Some(seen.sign);
+            self.apart_during = Some(seen.first_sign);
         }
         Some(self.pause_until).filter(|until| see.now < *until)
     }

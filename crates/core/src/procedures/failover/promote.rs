@@ -212,9 +212,10 @@ impl Failover {
         note_attempt(&mut entry, &mut saga, changed, why.clone());
         // By this node's own clock, because the record's times may be another leader's. If the master is not dead but has
         // become a replica, the time of the last probe is the earliest reference.
-        let sign = see.sees_dead().map(|seen| seen.sign).or(self.found_at()).unwrap_or(see.now);
-        let untried = Contest { tried: &saga.attempts, ..see.contest(Some(sign)) };
-        let election = elect_successor(&Contest { read_after: Some(sign), ..untried });
+        let first_sign =
+            see.sees_dead().map(|seen| seen.first_sign).or(self.found_at()).unwrap_or(see.now);
+        let untried = Contest { tried: &saga.attempts, ..see.contest(Some(first_sign)) };
+        let election = elect_successor(&Contest { read_after: Some(first_sign), ..untried });
         let goes_on = !master_serves(see);
         let has_unasked = || elect_successor(&untried).chosen.is_some();
         if goes_on && election.chosen.is_none() && has_unasked() {

@@ -21,7 +21,7 @@ const LINKED_WITHIN: Duration = Duration::from_millis(1200);
 #[derive(Debug, Default)]
 pub(super) struct Relinks {
     /// When that failure began.
-    sign: Time,
+    first_sign: Time,
     told: BTreeMap<Addr, Relink>,
 }
 
@@ -34,10 +34,10 @@ struct Relink {
 }
 
 impl Relinks {
-    /// Tells these replicas to reconnect, each once in a term, for a master whose trouble began at `sign`.
-    pub(super) fn order(&mut self, plan: &mut Plan<'_>, sign: Time, replicas: Vec<Addr>) {
-        if self.sign != sign {
-            *self = Self { sign, ..Self::default() };
+    /// Tells these replicas to reconnect, each once in a term, for a master whose trouble began at `first_sign`.
+    pub(super) fn order(&mut self, plan: &mut Plan<'_>, first_sign: Time, replicas: Vec<Addr>) {
+        if self.first_sign != first_sign {
+            *self = Self { first_sign, ..Self::default() };
         }
         let see = plan.see;
         let counts_at = see.now + see.policy.command_timeout + LINKED_WITHIN;
@@ -50,9 +50,9 @@ impl Relinks {
         }
     }
 
-    /// When the report of a replica counts again, about a master whose trouble began at `sign`.
-    pub(super) fn counts_at(&self, addr: &Addr, sign: Time) -> Option<Time> {
-        self.told.get(addr).map(|relink| relink.counts_at).filter(|_| self.sign == sign)
+    /// When the report of a replica counts again, about a master whose trouble began at `first_sign`.
+    pub(super) fn counts_at(&self, addr: &Addr, first_sign: Time) -> Option<Time> {
+        self.told.get(addr).map(|relink| relink.counts_at).filter(|_| self.first_sign == first_sign)
     }
 }
 

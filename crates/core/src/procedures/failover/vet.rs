@@ -49,7 +49,7 @@ impl Failover {
         let see = plan.see;
         let (tried, read_after) = (self.hold.tried(), Some(asked_at));
         let election =
-            elect_successor(&Contest { tried, read_after, ..see.contest(Some(seen.sign)) });
+            elect_successor(&Contest { tried, read_after, ..see.contest(Some(seen.first_sign)) });
         if let Some((until, why)) = self.hold.forbids(election.chosen.is_some()) {
             plan.wake_at(until);
             return Err(why.to_owned());
@@ -66,7 +66,7 @@ impl Failover {
         let (id, deadline) = (plan.take_id(), see.now + see.policy.before_failover_timeout);
         let (group, old_master) = (see.name.clone(), see.record.master.clone());
         plan.push(Action::Vet { group, id, old_master, candidate, reason, deadline });
-        // The shell enforces the deadline. If it does not, the failover must not wait for ever.
+        // The driver enforces the deadline. If it does not, the failover must not wait for ever.
         let deadline = deadline + see.policy.command_timeout;
         plan.wake_at(deadline);
         let (decision, made_from) = (Box::new(decision), see.record.revision());
@@ -166,17 +166,17 @@ fn begin_history(
     election: Election,
 ) -> HistoryEntry {
     let step = |name, at: Time| Step {
-        at_ms: millis(at.since(seen.sign)),
+        at_ms: millis(at.since(seen.first_sign)),
         ..Step::first(name, &see.record.master, see.ctx.me)
     };
     let mut history = HistoryEntry {
         epoch: see.record.epoch + 1,
         // The diagnosis that is shown may be from before the death, or be about the replicas.
         cause: Diagnosis::of_death(seen.death).name().to_owned(),
-        started_at: seen.sign,
+        started_at: seen.first_sign,
         bytes_possibly_lost: election.behind_bytes,
         steps: vec![
-            step("first_sign", seen.sign),
+            step("first_sign", seen.first_sign),
             step("down", noticed_at),
             step("dead_agreed", see.now),
         ],

@@ -38,11 +38,18 @@ impl Replicas {
     }
 
     fn verdict(&self, death: Death, down: u64, now: u64) -> Corroboration {
-        let (sign, down) = (at(SIGN), at(down));
+        let (first_sign, down) = (at(SIGN), at(down));
         let patient_until = down + self.policy.corroboration_timeout;
         with_see(at(now), &self.entry, &self.watches, &self.policy, |see| {
             let relinks = &Relinks::default();
-            corroborate(&Evidence { see, relinks, death, sign, asked_at: down, patient_until })
+            corroborate(&Evidence {
+                see,
+                relinks,
+                death,
+                first_sign,
+                asked_at: down,
+                patient_until,
+            })
         })
     }
 }
