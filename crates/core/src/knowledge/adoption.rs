@@ -1,4 +1,4 @@
-//! *Manual* masters, which were made by hand: whether one has the data of the group, and the entry that makes it the recorded master.
+//! *Manual* masters, which were made by hand: whether one has the data of the group, and the entry that adopts it.
 
 use super::See;
 use super::amounts::{EMPTY_SHARE, NOTHING_SHARE, is_copy};
