@@ -107,10 +107,10 @@ impl See<'_> {
                     "{why}, so a dead master would not be replaced; lower the quorum, or add nodes"
                 ));
             }
-            quorum => quorum.ok().filter(|_| !absent.is_empty())?,
+            quorum => quorum.ok()?,
         };
-        let there = voters.iter().filter(|node| !absent.contains(node)).count();
         let names = list(absent, " and ")?;
+        let there = voters.iter().filter(|node| !absent.contains(node)).count();
         (there < quorum).then(|| {
             format!(
                 "too few nodes are running and reachable ({there} of {}): {quorum} must agree that a master is dead; start {names}, \

@@ -62,7 +62,6 @@ impl ReplicaReports {
             }
         };
         let what = format!("a replica of {}: {reason}", see.name);
-
         let mut entry = see.record.draft();
         entry.edit(addr, |known| known.trouble = trouble);
         plan.propose(what, entry, Some(see.replica_event(see.now, see.ctx.me, addr, reason)));
