@@ -26,8 +26,8 @@ pub(crate) struct MemoryReservation {
 }
 
 impl MemoryReservation {
-    pub(crate) fn new(room: &Arc<MemoryBudget>) -> Self {
-        Self { budget: Arc::clone(room), reserved_bytes: 0 }
+    pub(crate) fn new(budget: &Arc<MemoryBudget>) -> Self {
+        Self { budget: Arc::clone(budget), reserved_bytes: 0 }
     }
 
     /// Adjusts the reservation to the `bytes` that the client has buffered. Returns whether they fit.
@@ -69,8 +69,9 @@ mod tests {
 
     #[test]
     fn clients_share_one_memory_budget() {
-        let room = Arc::new(MemoryBudget::new(3 * FREE_BYTES));
-        let (mut one, mut other) = (MemoryReservation::new(&room), MemoryReservation::new(&room));
+        let budget = Arc::new(MemoryBudget::new(3 * FREE_BYTES));
+        let (mut one, mut other) =
+            (MemoryReservation::new(&budget), MemoryReservation::new(&budget));
         assert!(one.try_resize_if_large(FREE_BYTES) && one.try_resize_if_large(2 * FREE_BYTES));
         assert!(
             !other.try_resize_if_large(2 * FREE_BYTES) && other.try_resize_if_large(FREE_BYTES)

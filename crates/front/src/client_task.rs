@@ -56,11 +56,11 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
     pub(crate) async fn run(&mut self) {
         let mut route = self.front.route.clone();
         // Writes are no longer held once a planned change has taken longer than `hold_max`.
-        let mut is_patient = true;
+        let mut may_hold_writes = true;
         loop {
             let is_changing = self.is_changing(&route.borrow_and_update());
-            is_patient |= !is_changing;
-            let writes_wait = is_changing && is_patient;
+            may_hold_writes |= !is_changing;
+            let writes_wait = is_changing && may_hold_writes;
             let event = if self.has_to_leave(&route.borrow()) {
                 // This path is rare. Without the box, the future of every client would reserve memory for a timer.
                 let answers = self.next_event(&mut route, writes_wait);
@@ -70,7 +70,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
                 let Ok(event) =
                     Box::pin(timeout(hold_max, self.next_event(&mut route, true))).await
                 else {
-                    is_patient = false;
+                    may_hold_writes = false;
                     continue;
                 };
                 event
@@ -82,7 +82,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
                 RelayEvent::Changed => continue,
                 RelayEvent::ServerNeeded => true,
                 RelayEvent::ServerEnded => {
-                    let left = self.assignment.take().map(|place| Arc::clone(&place.server));
+                    let left =
+                        self.assignment.take().map(|assignment| Arc::clone(&assignment.server));
                     self.has_left_server = true;
                     if self.relay.leave().is_err() {
                         return;
@@ -104,12 +105,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
 
     /// Whether the client's server is no longer in the route, or refuses requests.
     fn has_to_leave(&self, route: &Route) -> bool {
-        let Some(place) = &self.assignment else { return false };
+        let Some(assignment) = &self.assignment else { return false };
         let role = self.front.settings.role;
         let servers = route.servers(role);
         // The client stays with its master while no other master is known.
         let is_right =
-            servers.contains(&place.server) || role == Role::Master && servers.is_empty();
+            servers.contains(&assignment.server) || role == Role::Master && servers.is_empty();
         !is_right || self.relay.is_refused()
     }
 
@@ -123,17 +124,17 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
         let seen = route.clone();
         let is_outdated = || seen.has_changed().unwrap_or(false);
         let mut changed = pin!(route.changed());
-        let mut is_told = true;
+        let mut has_route_sender = true;
         poll_fn(|cx| {
             if leaves && self.relay.is_idle() {
                 return Poll::Ready(RelayEvent::ServerEnded);
             }
-            if is_told && let Poll::Ready(changed) = changed.as_mut().poll(cx) {
+            if has_route_sender && let Poll::Ready(changed) = changed.as_mut().poll(cx) {
                 if changed.is_ok() {
                     return Poll::Ready(RelayEvent::Changed);
                 }
                 // The sender was dropped, so the last route stays in effect.
-                is_told = false;
+                has_route_sender = false;
             }
             self.relay.poll(cx, writes_wait, leaves, &is_outdated)
         })
@@ -154,19 +155,19 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
         // Do not retry the previous server at once: the route will probably name its successor soon.
         let mut tried = Vec::from_iter(self.previous_server.take());
         loop {
-            let place = self.assign_server(&route.borrow_and_update(), &tried);
-            if let Some(place) = place {
+            let assignment = self.assign_server(&route.borrow_and_update(), &tried);
+            if let Some(assignment) = assignment {
                 tokio::select! {
-                    opened = server::open(&place.server, &self.front.dial, &self.relay.session, self.has_left_server) => match opened {
+                    opened = server::open(&assignment.server, &self.front.dial, &self.relay.session, self.has_left_server) => match opened {
                         Ok(server) => {
                             self.relay.attach_server(server.stream, &server.messages)?;
-                            self.assignment = Some(place);
+                            self.assignment = Some(assignment);
                             return Ok(());
                         }
                         Err(SetupError::Rejected) => return Err(CannotResume),
                         Err(SetupError::NoTls) => return self.give_up(FrontReply::NoTls),
                         Err(SetupError::NotNow) => {
-                            tried.push(Arc::clone(&place.server));
+                            tried.push(Arc::clone(&assignment.server));
                             continue;
                         }
                     },
@@ -194,12 +195,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
         self.front.balancer.assign(servers, tried)
     }
 
-    fn give_up(&mut self, said: FrontReply) -> Result<(), CannotResume> {
+    fn give_up(&mut self, reply: FrontReply) -> Result<(), CannotResume> {
         self.held_since = None;
         if self.relay.session.expects_messages() {
             // Without a server, the client would wait for messages that never arrive.
             return Err(CannotResume);
         }
-        self.relay.give_up(said)
+        self.relay.give_up(reply)
     }
 }

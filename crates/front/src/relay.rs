@@ -160,8 +160,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return Ok(());
         }
         // The client may already have part of a reply, or some of several confirmations.
-        let has_discarded_bytes = !self.replies.is_between_replies()
-            && self.frame != FrameKind::Refused
+        let cannot_resume = !self.replies.is_between_replies() && self.frame != FrameKind::Refused
             || self.confirmed > 0
             || self.is_abandoned()
             || std::mem::take(&mut self.may_have_executed);
@@ -172,7 +171,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         self.received = Vec::new();
         self.write_failed = false;
         self.server_has_to_flush = false;
-        if has_discarded_bytes {
+        if cannot_resume {
             return Err(CannotResume);
         }
         self.requests.leave(refused, waited)
@@ -195,8 +194,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Answers the waiting requests with an error, because no server accepts them.
-    pub(crate) fn give_up(&mut self, said: FrontReply) -> Result<(), CannotResume> {
-        self.requests.give_up(said)
+    pub(crate) fn give_up(&mut self, reply: FrontReply) -> Result<(), CannotResume> {
+        self.reservation.try_resize(0);
+        self.requests.give_up(reply)
     }
 
     /// Keeps reading requests until the client disconnects. This method is cancel safe.
@@ -254,9 +254,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         leaves: bool,
         is_outdated: &impl Fn() -> bool,
     ) -> Result<bool, RelayEvent> {
-        let mut moves = self.send_front_replies(cx)?;
+        let mut has_moved = self.send_front_replies(cx)?;
         if !self.to_client.is_empty() {
-            moves |= self.write_buffered(cx)?;
+            has_moved |= self.write_buffered(cx)?;
         }
         if self.client_has_to_flush {
             match Pin::new(&mut self.client).poll_flush(cx) {
@@ -266,10 +266,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             }
         }
         if self.to_client.is_empty() && self.server.is_some() {
-            moves |= self.read_server(cx)?;
+            has_moved |= self.read_server(cx)?;
         }
         if !self.client_ended && !self.is_backed_up() {
-            moves |= self.read_client(cx)?;
+            has_moved |= self.read_client(cx)?;
         }
         // A switchover takes less time than this thread may have waited for a processor. The old master would close the
         // connection without a refusal, and the write would be unknown.
@@ -277,15 +277,15 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return Err(RelayEvent::Changed);
         }
         if !leaves && !self.write_failed {
-            moves |= self.write_server(cx, writes_wait)?;
+            has_moved |= self.write_server(cx, writes_wait)?;
         }
         self.flush_server(cx);
         let is_over =
-            self.is_closing || self.client_ended && !moves && self.requests.are_all_answered();
+            self.is_closing || self.client_ended && !has_moved && self.requests.are_all_answered();
         if is_over && self.to_client.is_empty() && !self.client_has_to_flush {
             return Err(RelayEvent::Finished);
         }
-        Ok(moves)
+        Ok(has_moved)
     }
 
     fn is_backed_up(&self) -> bool {
@@ -293,9 +293,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             || self.to_client.len() >= UNREAD_BYTES_MAX
     }
 
-    /// Whether the client has closed its side while a request blocks.
+    /// Whether the client has closed its side while a request blocks, or may block.
     fn is_abandoned(&self) -> bool {
-        self.client_ended && self.blocked_since.is_some()
+        self.client_ended && (self.blocked_since.is_some() || self.requests.is_untraced())
     }
 
     fn read_client(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
@@ -323,7 +323,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
                 if !self.reservation.try_resize_if_large(self.requests.kept_bytes()) {
                     self.requests.forget_sent();
                 }
-                self.stop_tracing_if_needed();
+                self.stop_tracing_if_needed()?;
             }
         }
         Ok(true)
@@ -437,8 +437,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             }
             match self.frame {
                 FrameKind::Answer { reply, is_error } => {
-                    if let OwedReply::Replaced(said) = reply {
-                        self.write_client(cx, said.to_resp(self.session.is_resp3()))?;
+                    if let OwedReply::Replaced(reply) = reply {
+                        self.write_client(cx, reply.to_resp(self.session.is_resp3()))?;
                     }
                     self.complete_request(is_error)?;
                 }
@@ -461,9 +461,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Stops matching replies to requests when the next request makes that impossible.
-    fn stop_tracing_if_needed(&mut self) {
+    fn stop_tracing_if_needed(&mut self) -> Result<(), RelayEvent> {
         if self.requests.peek().is_some_and(|next| next.kind == CommandClass::Untraceable) {
-            self.requests.stop_tracing();
+            self.requests.stop_tracing().map_err(|_| RelayEvent::Finished)?;
         }
+        Ok(())
     }
 }

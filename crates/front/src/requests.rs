@@ -48,7 +48,7 @@ pub(crate) struct PendingRequests {
     has_discarded_bytes: bool,
     /// A setting was discarded before it was recorded, so the session cannot be restored on another server.
     is_pinned: bool,
-    /// Bytes are forwarded without being parsed.
+    /// Replies are not matched to requests, so no entries are kept.
     is_untraced: bool,
 }
 
@@ -87,7 +87,7 @@ struct IncomingRequest {
     after_multi: bool,
 }
 
-/// The client sent an invalid request.
+/// The client sent an invalid request, or one that cannot be refused with a reply. Its connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -119,9 +119,9 @@ impl PendingRequests {
         self.bytes.len()
     }
 
-    /// Whether every complete request is answered.
+    /// Whether every complete request is known to be answered.
     pub(crate) fn are_all_answered(&self) -> bool {
-        self.entries.len() == self.answered
+        !self.is_untraced && self.entries.len() == self.answered
     }
 
     /// Whether nothing is kept.
@@ -129,7 +129,7 @@ impl PendingRequests {
         self.bytes.is_empty()
     }
 
-    /// Whether requests cannot be told apart any more.
+    /// Whether replies cannot be matched to requests any more.
     pub(crate) fn is_untraced(&self) -> bool {
         self.is_untraced
     }
@@ -152,10 +152,6 @@ impl PendingRequests {
 
     /// Parses the appended bytes.
     pub(crate) fn parse(&mut self) -> Result<(), Malformed> {
-        if self.is_untraced {
-            self.sendable = self.bytes.len();
-            return Ok(());
-        }
         loop {
             let IncomingRequest { begin, at, arguments_left, name, .. } = self.next;
             if at > self.bytes.len() {
@@ -225,12 +221,12 @@ impl PendingRequests {
         match name {
             NameClass::DependsOnArguments => true,
             NameClass::Kind(kind) => {
-                let standing = ConnectionState {
+                let state = ConnectionState {
                     wrote_elsewhere: true,
                     watched_elsewhere: true,
                     ..self.state
                 };
-                reply_instead(kind, kind == CommandClass::Exec, standing).is_some()
+                reply_instead(kind, kind == CommandClass::Exec, state).is_some()
             }
         }
     }
@@ -264,6 +260,9 @@ impl PendingRequests {
         let other = self.admit(&mut entry);
         let mut next = at;
         if let Some(other) = other {
+            if self.is_untraced {
+                return Err(Malformed);
+            }
             let rest = self.bytes.split_off(at);
             self.bytes.truncate(begin);
             self.bytes.extend_from_slice(&other);
@@ -272,7 +271,9 @@ impl PendingRequests {
         }
         self.next.after_multi |= kind == CommandClass::Multi;
         self.next.after_multi &= !kind.ends_transaction();
-        self.entries.push_back(entry);
+        if !self.is_untraced {
+            self.entries.push_back(entry);
+        }
         self.next = IncomingRequest {
             begin: next,
             at: next,
@@ -285,23 +286,23 @@ impl PendingRequests {
     /// Checks a request before it is sent. Returns the bytes to send instead, if the request must be replaced.
     fn admit(&mut self, entry: &mut Entry) -> Option<Vec<u8>> {
         let Entry { kind, is_queued, .. } = *entry;
-        let said = reply_instead(kind, is_queued, self.state);
+        let reply = reply_instead(kind, is_queued, self.state);
         if kind == CommandClass::Exec || kind.may_write() && !is_queued {
             self.state.wrote_elsewhere = false;
         }
         if kind.ends_transaction() || kind == CommandClass::Unwatch && !is_queued {
             self.state.watched_elsewhere = false;
         }
-        let said = said?;
-        let other = if said == FrontReply::Changed {
-            entry.reply = OwedReply::Replaced(said);
+        let reply = reply?;
+        let other = if reply == FrontReply::WatchAborted {
+            entry.reply = OwedReply::Replaced(reply);
             encode_request(&[b"DISCARD"])
         } else if is_queued {
             // The server rejects this for its missing argument, and therefore aborts the transaction at `EXEC`.
-            entry.reply = OwedReply::Replaced(said);
+            entry.reply = OwedReply::Replaced(reply);
             encode_request(&[b"GET"])
         } else {
-            entry.reply = OwedReply::FromFront(said);
+            entry.reply = OwedReply::FromFront(reply);
             Vec::new()
         };
         entry.bytes = u32::try_from(other.len()).unwrap_or_default();
@@ -422,18 +423,17 @@ impl PendingRequests {
 
     /// If the front answers the next request itself, removes that request and returns the reply.
     pub(crate) fn take_front_reply(&mut self) -> Option<FrontReply> {
-        let OwedReply::FromFront(said) = self.peek()?.reply else { return None };
+        let OwedReply::FromFront(reply) = self.peek()?.reply else { return None };
         self.entries.remove(self.answered);
-        Some(said)
+        Some(reply)
     }
 
     /// Discards the bytes that were sent. After that, only the current server can answer these requests.
     pub(crate) fn forget_sent(&mut self) {
-        let bytes = self.sent;
-        if bytes == 0 || self.is_untraced {
+        if self.sent == 0 || self.is_untraced {
             return;
         }
-        let mut left = bytes;
+        let mut left = self.sent;
         for entry in &mut self.entries {
             let gone = left.min(entry.bytes as usize);
             entry.bytes -= u32::try_from(gone).unwrap_or_default();
@@ -445,27 +445,28 @@ impl PendingRequests {
                 entry.kind = CommandClass::Untraceable;
             }
         }
+        self.drop_sent();
+        self.has_discarded_bytes = true;
+    }
+
+    /// Stops matching replies to requests. Fails if the front owes a reply of its own, because its place is unknown then.
+    pub(crate) fn stop_tracing(&mut self) -> Result<(), CannotResume> {
+        if self.entries.range(self.answered..).any(|entry| entry.reply != OwedReply::FromServer) {
+            return Err(CannotResume);
+        }
+        self.is_untraced = true;
+        (self.entries, self.answered) = (VecDeque::new(), 0);
+        self.drop_sent();
+        Ok(())
+    }
+
+    fn drop_sent(&mut self) {
+        let bytes = std::mem::take(&mut self.sent);
         self.bytes.advance(bytes);
-        self.sent = 0;
         self.answered_bytes = 0;
         self.sendable -= bytes;
         self.next.begin = self.next.begin.saturating_sub(bytes);
         self.next.at -= bytes;
-        self.has_discarded_bytes = true;
-    }
-
-    /// Stops parsing the client's bytes, starting with the next request.
-    pub(crate) fn stop_tracing(&mut self) {
-        self.is_untraced = true;
-        (self.entries, self.answered) = (VecDeque::new(), 0);
-        self.sendable = self.bytes.len();
-        self.drop_sent();
-    }
-
-    fn drop_sent(&mut self) {
-        self.bytes.advance(self.sent);
-        self.sendable -= self.sent;
-        self.sent = 0;
     }
 }
 

@@ -48,12 +48,12 @@ pub(crate) async fn open(
     addr: &Arc<str>,
     dial: &Dial,
     session: &ClientSession,
-    is_other: bool,
+    replaces_server: bool,
 ) -> Result<Upstream, SetupError> {
     let mut server = Upstream { stream: dial.open(addr).await?, messages: Vec::new() };
-    if is_other || !session.is_new() {
-        let telling = restore_session(&mut server, session);
-        timeout(RESTORE_TIMEOUT, telling).await.unwrap_or(Err(SetupError::NotNow))?;
+    if replaces_server || !session.is_new() {
+        let restoring = restore_session(&mut server, session);
+        timeout(RESTORE_TIMEOUT, restoring).await.unwrap_or(Err(SetupError::NotNow))?;
     }
     Ok(server)
 }
@@ -71,6 +71,11 @@ async fn restore_session(server: &mut Upstream, session: &ClientSession) -> Resu
     for subscription in session.subscriptions() {
         requests.extend_from_slice(&subscription);
         essential.push(true);
+    }
+    if session.tracks_on_request() {
+        // The last server may have answered this for the next read. One key too many is only invalidated needlessly.
+        requests.extend_from_slice(&encode_request(&[b"CLIENT", b"CACHING", b"YES"]));
+        essential.push(false);
     }
     server.stream.write_all(&requests).await.map_err(|_| SetupError::NotNow)?;
     server.stream.flush().await.map_err(|_| SetupError::NotNow)?;

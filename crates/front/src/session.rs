@@ -50,7 +50,7 @@ enum SubscriptionKind {
 impl fmt::Debug for ClientSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count =
-            self.0.as_ref().map_or(0, |told| told.settings.len() + told.subscriptions.len());
+            self.0.as_ref().map_or(0, |state| state.settings.len() + state.subscriptions.len());
         write!(f, "Session({count})")
     }
 }
@@ -68,17 +68,26 @@ impl ClientSession {
 
     /// Whether the client has subscriptions.
     pub(crate) fn is_subscribed(&self) -> bool {
-        self.0.as_ref().is_some_and(|told| !told.subscriptions.is_empty())
+        self.0.as_ref().is_some_and(|state| !state.subscriptions.is_empty())
     }
 
     /// Whether the client uses tracking, so that its cache must be invalidated after a change of server.
     pub(crate) fn is_tracking(&self) -> bool {
-        self.0.as_ref().is_some_and(|told| told.settings.keys().any(ClientSetting::is_tracking))
+        self.0.as_ref().is_some_and(|state| state.settings.keys().any(ClientSetting::is_tracking))
+    }
+
+    /// Whether only the reads that follow `CLIENT CACHING YES` are tracked.
+    pub(crate) fn tracks_on_request(&self) -> bool {
+        let settings = self.0.iter().flat_map(|state| &state.settings);
+        let tracking = settings.filter(|(setting, _)| setting.is_tracking());
+        let mut options = tracking.filter_map(|(_, request)| words(request)).flatten();
+        options.any(|option| option.eq_ignore_ascii_case(b"OPTIN"))
     }
 
     /// Whether the client speaks RESP3.
     pub(crate) fn is_resp3(&self) -> bool {
-        let protocol = self.0.as_ref().and_then(|told| told.settings.get(&ClientSetting::Protocol));
+        let protocol =
+            self.0.as_ref().and_then(|state| state.settings.get(&ClientSetting::Protocol));
         protocol.and_then(|hello| words(hello)?.get(1).map(|version| *version == b"3"))
             == Some(true)
     }
@@ -87,9 +96,9 @@ impl ClientSession {
     pub(crate) fn record_setting(&mut self, accepted: &[u8]) {
         let Some(words) = words(accepted) else { return };
         let Some((name, arguments)) = words.split_first() else { return };
-        let told = self.0.get_or_insert_default();
+        let state = self.0.get_or_insert_default();
         let mut set = |setting, words: &[&[u8]]| {
-            told.settings.insert(setting, encode_request(words));
+            state.settings.insert(setting, encode_request(words));
         };
         match (name.to_ascii_uppercase().as_slice(), arguments) {
             (b"AUTH", _) => set(ClientSetting::Login, &words),
@@ -116,8 +125,8 @@ impl ClientSession {
             }
             (b"CLIENT", [word, rest @ ..]) => match (word.to_ascii_uppercase().as_slice(), rest) {
                 (b"SETNAME", _) => set(ClientSetting::Name, &words),
-                (b"TRACKING", [state, ..]) if state.eq_ignore_ascii_case(b"OFF") => {
-                    told.settings.retain(|setting, _| !setting.is_tracking());
+                (b"TRACKING", [switch, ..]) if switch.eq_ignore_ascii_case(b"OFF") => {
+                    state.settings.retain(|setting, _| !setting.is_tracking());
                 }
                 (b"TRACKING", _) => {
                     let prefixes =
@@ -144,7 +153,7 @@ impl ClientSession {
 
     /// Records that a subscription began or ended. `word` is the type of the confirmation, such as `psubscribe`.
     pub(crate) fn record_subscription(&mut self, word: &[u8], channel: &[u8]) {
-        let told = self.0.get_or_insert_default();
+        let state = self.0.get_or_insert_default();
         let (begins, word) = match word.strip_suffix(b"unsubscribe") {
             Some(kind) => (false, kind),
             None => (true, word.strip_suffix(b"subscribe").unwrap_or_default()),
@@ -156,9 +165,9 @@ impl ClientSession {
         };
         let subscription = (kind, channel.to_vec());
         if begins {
-            told.subscriptions.insert(subscription);
+            state.subscriptions.insert(subscription);
         } else {
-            told.subscriptions.remove(&subscription);
+            state.subscriptions.remove(&subscription);
         }
     }
 
@@ -170,7 +179,7 @@ impl ClientSession {
             _ => SubscriptionKind::Channel,
         };
         let of_kind =
-            |told: &SessionState| told.subscriptions.iter().filter(|(of, _)| *of == kind).count();
+            |state: &SessionState| state.subscriptions.iter().filter(|(of, _)| *of == kind).count();
         self.0.as_deref().map_or(0, of_kind)
     }
 
@@ -181,13 +190,13 @@ impl ClientSession {
 
     /// The requests that restore the settings, and for each whether it must succeed. They are sent before the `PING`.
     pub(crate) fn settings(&self) -> impl Iterator<Item = (&[u8], bool)> {
-        let settings = self.0.iter().flat_map(|told| &told.settings);
+        let settings = self.0.iter().flat_map(|state| &state.settings);
         settings.map(|(setting, request)| (request.as_slice(), setting.is_essential()))
     }
 
-    /// The requests that restore the subscriptions. They are sent last, because messages may follow immediately.
+    /// The requests that restore the subscriptions. They follow the `PING`, because messages may follow immediately.
     pub(crate) fn subscriptions(&self) -> impl Iterator<Item = Vec<u8>> {
-        let subscriptions = self.0.iter().flat_map(|told| &told.subscriptions);
+        let subscriptions = self.0.iter().flat_map(|state| &state.subscriptions);
         subscriptions.map(|(kind, channel)| {
             let name: &[u8] = match kind {
                 SubscriptionKind::Channel => b"SUBSCRIBE",
@@ -203,7 +212,7 @@ impl ClientSession {
 mod tests {
     use super::*;
 
-    fn told(session: &ClientSession) -> Vec<String> {
+    fn state(session: &ClientSession) -> Vec<String> {
         let settings = session.settings().map(|(request, _)| request.to_vec());
         let all = settings.chain(session.subscriptions());
         all.map(|request| {
@@ -236,7 +245,7 @@ mod tests {
             "CLIENT NO-EVICT on",
         ]);
         assert_eq!(
-            told(&session),
+            state(&session),
             [
                 "AUTH ann new",
                 "HELLO 3",
@@ -266,7 +275,7 @@ mod tests {
         assert_eq!(session.subscription_count(b"UNSUBSCRIBE"), 2);
         assert_eq!(session.subscription_count(b"punsubscribe"), 1);
         session.record_subscription(b"unsubscribe", b"a");
-        assert_eq!(told(&session), ["SUBSCRIBE d", "PSUBSCRIBE b*", "SSUBSCRIBE c"]);
+        assert_eq!(state(&session), ["SUBSCRIBE d", "PSUBSCRIBE b*", "SSUBSCRIBE c"]);
         session.reset();
         assert!(session.is_new() && !session.is_subscribed());
     }

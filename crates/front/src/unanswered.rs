@@ -53,9 +53,9 @@ pub(crate) enum FrontReply {
     /// The request was not executed: TLS to the server fails until a setting or a certificate is changed.
     NoTls,
     /// `WAIT` would count the replicas of a master that did not execute the write.
-    WaitElsewhere,
+    WaitAfterChange,
     /// Only the previous server knows which stream entries are new.
-    NewWhere,
+    StreamPositionLost,
     /// Clients may not send replication commands.
     Replication,
     /// Replicas take no writes.
@@ -65,16 +65,16 @@ pub(crate) enum FrontReply {
     /// The reply to a request inside a transaction.
     Queued,
     /// The reply to `EXEC` when a watched key has changed.
-    Changed,
+    WatchAborted,
 }
 
 /// Chooses the action for an unanswered request.
 pub(crate) fn choose_action(
     kind: CommandClass,
-    known: RequestState,
+    state: RequestState,
     scope: Scope,
 ) -> RequestAction {
-    match (known, scope) {
+    match (state, scope) {
         (RequestState::Unsent, _) => RequestAction::Resend,
         // The queued requests were executed together with the `EXEC`, or not at all.
         (
@@ -88,7 +88,7 @@ pub(crate) fn choose_action(
             FrontReply::Queued
         }),
         (RequestState::Refused, _) if kind == CommandClass::StreamReadNew => {
-            RequestAction::Reply(FrontReply::NewWhere)
+            RequestAction::Reply(FrontReply::StreamPositionLost)
         }
         (RequestState::Refused, _) => RequestAction::Resend,
         (RequestState::NoReply, Scope::Transaction { is_begun: true, .. }) => RequestAction::Resend,
@@ -98,7 +98,7 @@ pub(crate) fn choose_action(
         // If the server refused the `MULTI`, it executed this request immediately.
         (RequestState::NoReply, Scope::Transaction { .. }) => RequestAction::Disconnect,
         (RequestState::NoReply, Scope::Alone) => match kind {
-            CommandClass::StreamReadNew => RequestAction::Reply(FrontReply::NewWhere),
+            CommandClass::StreamReadNew => RequestAction::Reply(FrontReply::StreamPositionLost),
             CommandClass::Write
             | CommandClass::Script
             | CommandClass::BlockingPop
@@ -131,19 +131,19 @@ pub(crate) struct ConnectionState {
     pub(crate) is_read_only: bool,
 }
 
-/// The reply that the front gives instead of the server. With [`FrontReply::Changed`] the server discards the transaction.
+/// The reply that the front gives instead of the server. With [`FrontReply::WatchAborted`] the server discards the transaction.
 pub(crate) fn reply_instead(
     kind: CommandClass,
     in_transaction: bool,
-    standing: ConnectionState,
+    state: ConnectionState,
 ) -> Option<FrontReply> {
-    let ConnectionState { wrote_elsewhere, watched_elsewhere, is_read_only } = standing;
+    let ConnectionState { wrote_elsewhere, watched_elsewhere, is_read_only } = state;
     if kind == CommandClass::Replication {
         Some(FrontReply::Replication)
     } else if kind == CommandClass::Wait && wrote_elsewhere && !in_transaction {
-        Some(FrontReply::WaitElsewhere)
+        Some(FrontReply::WaitAfterChange)
     } else if kind == CommandClass::Exec && watched_elsewhere && in_transaction {
-        Some(FrontReply::Changed)
+        Some(FrontReply::WatchAborted)
     } else if kind.may_write() && is_read_only {
         Some(FrontReply::ReadOnly)
     } else {
@@ -161,25 +161,25 @@ impl FrontReply {
             Self::Unknown => {
                 b"-UNKNOWN the connection to the master was lost before it replied: the command may have been executed\r\n"
             }
-            Self::NotInTime => b"-TRYAGAIN no master accepted this in time: it was not executed\r\n",
+            Self::NotInTime => b"-TRYAGAIN no server accepted the command within hold_max_ms: it was not executed\r\n",
             Self::NoRoom => {
                 b"-TRYAGAIN too many requests are waiting for a new master: this one was not executed\r\n"
             }
             Self::NoTls => {
                 b"-NOTLS the front and the server do not agree on TLS: this was not executed. The log of the front says what to change\r\n"
             }
-            Self::WaitElsewhere => {
+            Self::WaitAfterChange => {
                 b"-ERR the master changed: it is unknown how many replicas have the earlier writes\r\n"
             }
-            Self::NewWhere => {
+            Self::StreamPositionLost => {
                 b"-UNBLOCKED the master changed: read again after the last entry that you know\r\n"
             }
             Self::Replication => b"-ERR replication commands are not allowed here: connect to the server directly\r\n",
             Self::ReadOnly => b"-READONLY You can't write at an address that leads to replicas.\r\n",
             Self::Begun => b"+OK\r\n",
             Self::Queued => b"+QUEUED\r\n",
-            Self::Changed if is_resp3 => b"_\r\n",
-            Self::Changed => b"*-1\r\n",
+            Self::WatchAborted if is_resp3 => b"_\r\n",
+            Self::WatchAborted => b"*-1\r\n",
         }
     }
 }
@@ -233,10 +233,10 @@ mod tests {
 
     #[test]
     fn a_blocking_read_of_new_stream_entries_is_not_repeated_on_another_server() {
-        for known in [RequestState::Refused, RequestState::NoReply] {
+        for state in [RequestState::Refused, RequestState::NoReply] {
             assert_eq!(
-                choose_action(CommandClass::StreamReadNew, known, Scope::Alone),
-                RequestAction::Reply(FrontReply::NewWhere)
+                choose_action(CommandClass::StreamReadNew, state, Scope::Alone),
+                RequestAction::Reply(FrontReply::StreamPositionLost)
             );
         }
     }
@@ -272,29 +272,29 @@ mod tests {
     #[test]
     fn wait_is_refused_after_writes_to_another_server() {
         let said = |wrote_elsewhere, in_transaction| {
-            let standing = ConnectionState { wrote_elsewhere, ..ConnectionState::default() };
-            reply_instead(CommandClass::Wait, in_transaction, standing)
+            let state = ConnectionState { wrote_elsewhere, ..ConnectionState::default() };
+            reply_instead(CommandClass::Wait, in_transaction, state)
         };
         assert_eq!(said(false, false), None);
-        assert_eq!(said(true, false), Some(FrontReply::WaitElsewhere));
+        assert_eq!(said(true, false), Some(FrontReply::WaitAfterChange));
         // `WAIT` does not block inside a transaction.
         assert_eq!(said(true, true), None);
     }
 
     #[test]
     fn a_transaction_that_watched_keys_on_a_previous_server_is_not_executed() {
-        let standing = ConnectionState { watched_elsewhere: true, ..ConnectionState::default() };
-        assert_eq!(reply_instead(CommandClass::Exec, true, standing), Some(FrontReply::Changed));
+        let state = ConnectionState { watched_elsewhere: true, ..ConnectionState::default() };
+        assert_eq!(reply_instead(CommandClass::Exec, true, state), Some(FrontReply::WatchAborted));
         assert_eq!(reply_instead(CommandClass::Exec, true, ConnectionState::default()), None);
     }
 
     #[test]
     fn an_address_for_reads_takes_no_writes() {
-        let standing = ConnectionState { is_read_only: true, ..ConnectionState::default() };
-        assert_eq!(reply_instead(CommandClass::Write, false, standing), Some(FrontReply::ReadOnly));
-        assert_eq!(reply_instead(CommandClass::Read, false, standing), None);
+        let state = ConnectionState { is_read_only: true, ..ConnectionState::default() };
+        assert_eq!(reply_instead(CommandClass::Write, false, state), Some(FrontReply::ReadOnly));
+        assert_eq!(reply_instead(CommandClass::Read, false, state), None);
         assert_eq!(
-            reply_instead(CommandClass::Replication, false, standing),
+            reply_instead(CommandClass::Replication, false, state),
             Some(FrontReply::Replication)
         );
     }
@@ -357,7 +357,9 @@ mod tests {
 
     #[test]
     fn errors_for_unknown_outcomes_have_no_prefix_that_libraries_retry() {
-        for said in [FrontReply::Unknown, FrontReply::WaitElsewhere, FrontReply::NewWhere] {
+        for said in
+            [FrontReply::Unknown, FrontReply::WaitAfterChange, FrontReply::StreamPositionLost]
+        {
             let reply = said.to_resp(false);
             for repeated in ["TRYAGAIN", "LOADING", "READONLY", "CLUSTERDOWN", "MASTERDOWN", "BUSY"]
             {

@@ -41,8 +41,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         let kind = head.map(|head| head.kind);
         let changes_subscriptions =
             matches!(kind, Some(CommandClass::Subscribe | CommandClass::Unsubscribe));
-        let may_be_told = changes_subscriptions || self.session.is_subscribed();
-        if frame[0] == b'>' || frame[0] == b'*' && may_be_told && !self.session.is_resp3() {
+        let may_be_message = changes_subscriptions || self.session.is_subscribed();
+        if frame[0] == b'>' || frame[0] == b'*' && may_be_message && !self.session.is_resp3() {
             match reply_or_message(frame) {
                 ReplyOrMessage::Incomplete => return Ok(None),
                 ReplyOrMessage::Push => return Ok(Some(FrameKind::Push)),
@@ -105,8 +105,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             self.blocked_since = None;
             self.update_blocked_since();
         }
-        self.stop_tracing_if_needed();
-        Ok(())
+        self.stop_tracing_if_needed()
     }
 
     /// Records a refusal. This server gets no more requests.

@@ -11,19 +11,18 @@ use super::{Relay, RelayEvent};
 impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// Sends the front's own replies that are next in request order.
     pub(super) fn send_front_replies(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
-        let mut says = false;
+        let mut has_replied = false;
         while self.refused.is_none()
             && self.replies.is_between_replies()
-            && let Some(said) = self.requests.take_front_reply()
+            && let Some(reply) = self.requests.take_front_reply()
         {
-            let reply = said.to_resp(self.session.is_resp3());
-            self.write_client(cx, reply)?;
-            says = true;
+            self.write_client(cx, reply.to_resp(self.session.is_resp3()))?;
+            has_replied = true;
         }
-        if says {
-            self.stop_tracing_if_needed();
+        if has_replied {
+            self.stop_tracing_if_needed()?;
         }
-        Ok(says)
+        Ok(has_replied)
     }
 
     /// Writes bytes to the client, and buffers the part that cannot be written now.

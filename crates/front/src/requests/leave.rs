@@ -24,11 +24,11 @@ impl PendingRequests {
         let (answered, sent) = (std::mem::take(&mut self.answered), std::mem::take(&mut self.sent));
         self.answered_bytes = 0;
         self.state.watched_elsewhere |= std::mem::take(&mut self.is_watching);
-        let mut known = Vec::with_capacity(entries.len());
+        let mut states = Vec::with_capacity(entries.len());
         let mut at = 0;
         for (index, entry) in entries.iter().enumerate() {
             at += entry.bytes as usize;
-            known.push(match index {
+            states.push(match index {
                 index if index < answered => None,
                 index if index < answered.saturating_add(refused) && at <= sent => {
                     Some(RequestState::Refused)
@@ -37,19 +37,19 @@ impl PendingRequests {
                 _ => Some(RequestState::Unsent),
             });
         }
-        let scopes = self.scopes(entries.make_contiguous(), &known);
-        let fates: Vec<RequestAction> = (0..entries.len())
-            .map(|index| match (known[index], scopes[index]) {
+        let scopes = self.scopes(entries.make_contiguous(), &states);
+        let actions: Vec<RequestAction> = (0..entries.len())
+            .map(|index| match (states[index], scopes[index]) {
                 // The client already has the reply, and the transaction is not replayed.
                 (None, Scope::Transaction { exec_has_no_reply: true, .. }) => {
                     RequestAction::Reply(FrontReply::Queued)
                 }
                 (None, _) => RequestAction::Resend,
-                (Some(known), scope) => {
-                    match (choose_action(entries[index].kind, known, scope), entries[index].reply) {
+                (Some(state), scope) => {
+                    match (choose_action(entries[index].kind, state, scope), entries[index].reply) {
                         // The server got a harmless request in its place.
-                        (RequestAction::Reply(_), OwedReply::Replaced(said)) => {
-                            RequestAction::Reply(said)
+                        (RequestAction::Reply(_), OwedReply::Replaced(reply)) => {
+                            RequestAction::Reply(reply)
                         }
                         (action, _) => action,
                     }
@@ -59,9 +59,9 @@ impl PendingRequests {
         let is_unknown =
             |action: &RequestAction| *action == RequestAction::Reply(FrontReply::Unknown);
         self.state.wrote_elsewhere |=
-            std::mem::take(&mut self.has_written) || fates.iter().any(is_unknown);
+            std::mem::take(&mut self.has_written) || actions.iter().any(is_unknown);
         let mut at = 0;
-        for (index, (entry, action)) in entries.into_iter().zip(fates).enumerate() {
+        for (index, (entry, action)) in entries.into_iter().zip(actions).enumerate() {
             let written = &old[at..at + entry.bytes as usize];
             at += entry.bytes as usize;
             let has_answer = index < answered || entry.reply == OwedReply::AlreadyGiven;
@@ -71,11 +71,11 @@ impl PendingRequests {
                 }
                 RequestAction::Disconnect => return Err(CannotResume),
                 RequestAction::Reply(_) if has_answer => {}
-                RequestAction::Reply(said) => {
+                RequestAction::Reply(reply) => {
                     self.state.watched_elsewhere &= !entry.kind.ends_transaction();
                     self.entries.push_back(Entry {
                         bytes: 0,
-                        reply: OwedReply::FromFront(said),
+                        reply: OwedReply::FromFront(reply),
                         ..entry
                     });
                 }
@@ -119,17 +119,17 @@ impl PendingRequests {
         Ok(())
     }
 
-    /// For each request, whether it is part of a transaction, and the state of that transaction. `known` is `None` for
+    /// For each request, whether it is part of a transaction, and the state of that transaction. A state is `None` for
     /// requests that are answered.
-    fn scopes(&self, entries: &[Entry], known: &[Option<RequestState>]) -> Vec<Scope> {
+    fn scopes(&self, entries: &[Entry], states: &[Option<RequestState>]) -> Vec<Scope> {
         let mut scopes = Vec::with_capacity(entries.len());
         for unit in entries.chunk_by(|_, next| next.is_queued) {
             let (first, last) = (scopes.len(), scopes.len() + unit.len() - 1);
             let scope = match unit[0].kind == CommandClass::Multi || unit[0].is_queued {
                 true => Scope::Transaction {
                     exec_has_no_reply: entries[last].kind == CommandClass::Exec
-                        && known[last] == Some(RequestState::NoReply),
-                    is_begun: self.is_multi_allowed || known[first].is_none(),
+                        && states[last] == Some(RequestState::NoReply),
+                    is_begun: self.is_multi_allowed || states[first].is_none(),
                 },
                 false => Scope::Alone,
             };
@@ -138,9 +138,9 @@ impl PendingRequests {
         scopes
     }
 
-    /// Answers all waiting requests with `said`. Fails if they include a transaction or an incomplete request, or cannot
+    /// Answers all waiting requests with `reply`. Fails if they include a transaction or an incomplete request, or cannot
     /// be counted.
-    pub(crate) fn give_up(&mut self, said: FrontReply) -> Result<(), CannotResume> {
+    pub(crate) fn give_up(&mut self, reply: FrontReply) -> Result<(), CannotResume> {
         if self.is_untraced {
             return Err(CannotResume);
         }
@@ -156,7 +156,7 @@ impl PendingRequests {
         for entry in &mut self.entries {
             entry.bytes = 0;
             if !matches!(entry.reply, OwedReply::FromFront(_)) {
-                entry.reply = OwedReply::FromFront(said);
+                entry.reply = OwedReply::FromFront(reply);
             }
         }
         Ok(())

@@ -42,7 +42,7 @@ fn after(requests: &mut PendingRequests, refused: usize) -> Option<(String, Stri
     let replies = requests.entries.iter().map(|entry| match entry.reply {
         OwedReply::FromServer => "-".to_owned(),
         OwedReply::AlreadyGiven => "/".to_owned(),
-        OwedReply::FromFront(said) | OwedReply::Replaced(said) => format!("{said:?}"),
+        OwedReply::FromFront(reply) | OwedReply::Replaced(reply) => format!("{reply:?}"),
     });
     Some((texts.join("|"), replies.collect::<Vec<_>>().join(" ")))
 }
@@ -168,12 +168,15 @@ fn a_transaction_that_watches_keys_of_another_server_is_dropped() {
     send(&mut requests, "MULTI|INCR a|EXEC|MULTI|EXEC");
     let replies: Vec<OwedReply> = requests.entries.iter().map(|entry| entry.reply).collect();
     let server = OwedReply::FromServer;
-    assert_eq!(replies, [server, server, OwedReply::Replaced(FrontReply::Changed), server, server]);
+    assert_eq!(
+        replies,
+        [server, server, OwedReply::Replaced(FrontReply::WatchAborted), server, server]
+    );
     assert!(requests.bytes.ends_with(&written("DISCARD|MULTI|EXEC")));
     // `DISCARD` was sent, so the transaction has no effect whether or not the server received it.
     requests.mark_answered(false);
     requests.mark_answered(false);
-    expect(&mut requests, 0, "", "Changed Begun Unknown");
+    expect(&mut requests, 0, "", "WatchAborted Begun Unknown");
 }
 
 #[test]
@@ -212,12 +215,12 @@ fn replicas_are_not_asked_for_writes_that_another_master_took() {
     assert_eq!(
         replies,
         [
-            OwedReply::FromFront(FrontReply::WaitElsewhere),
+            OwedReply::FromFront(FrontReply::WaitAfterChange),
             OwedReply::FromServer,
             OwedReply::FromServer
         ]
     );
-    assert_eq!(requests.take_front_reply(), Some(FrontReply::WaitElsewhere));
+    assert_eq!(requests.take_front_reply(), Some(FrontReply::WaitAfterChange));
     assert_eq!(requests.take_front_reply(), None);
 }
 

@@ -124,3 +124,34 @@ async fn requests_that_cannot_be_counted_do_not_wait_for_ever() {
     rig.route.send_replace(Route::default());
     assert_eq!(rig.client().await.ask("MONITOR").await, "");
 }
+
+#[tokio::test]
+async fn a_request_that_gave_up_frees_its_memory() {
+    let settings = Settings { hold_max: HOLD_MAX, hold_bytes_max: 1000, ..Settings::default() };
+    let rig = Rig::start(settings).await;
+    let write = format!("SET a {}", "x".repeat(600));
+    rig.route.send_replace(Route::default());
+    let mut idle = rig.client().await;
+    assert!(idle.ask(&write).await.starts_with("-TRYAGAIN"));
+    rig.route.send_replace(Route::to_master(&rig.master.addr));
+    assert_eq!(rig.client().await.ask(&write).await, "+OK");
+}
+
+#[tokio::test]
+async fn a_key_that_is_to_be_cached_is_tracked_by_the_server_that_reads_it() {
+    let mut rig = Rig::start(Settings::default()).await;
+    let mut client = rig.client().await;
+    client.send("HELLO 3|CLIENT TRACKING ON OPTIN").await;
+    while client.line().await != "+OK" {}
+    for _ in 0..3 {
+        assert_eq!(client.ask("CLIENT CACHING YES").await, "+OK");
+        rig.pause().await;
+        rig.switch_over().await;
+        client.expect(">2 $10 invalidate _").await;
+        client.send("MULTI|STRLEN a|EXEC").await;
+        client.expect("+OK +QUEUED *1").await;
+        client.line().await;
+        rig.master.ask("INCR a").await;
+        client.expect(">2 $10 invalidate *1 $1 a").await;
+    }
+}

@@ -73,3 +73,21 @@ async fn a_refused_write_aborts_its_transaction() {
         assert_eq!(client.ask(request).await.split(' ').next(), Some(reply));
     }
 }
+
+#[tokio::test]
+async fn an_untraceable_connection_ends_instead_of_a_refusal() {
+    let rig = Rig::start(Settings { role: Role::PreferReplica, ..Settings::default() }).await;
+    for refused in ["SET a 1\r\n", "REPLICAOF 127.0.0.1 1\r\n"] {
+        let mut client = rig.client().await;
+        client.send_bytes(b"SELECT 0\r\nEXISTS a\r\n").await;
+        client.expect("+OK :0").await;
+        client.send_bytes(refused.as_bytes()).await;
+        assert_eq!(client.line().await, "", "{refused}");
+
+        // The reply to `EXISTS` would be taken for that to the refused request.
+        let mut client = rig.client().await;
+        client.send_bytes(format!("SELECT 0\r\n{refused}EXISTS a\r\n").as_bytes()).await;
+        assert_eq!(client.line().await, "", "{refused}");
+    }
+    assert_eq!(rig.master.ask("INCR a").await, ":1");
+}

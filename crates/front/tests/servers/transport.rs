@@ -67,3 +67,13 @@ async fn untraceable_connections_work_until_the_master_changes() {
     assert_eq!(client.line().await, "");
     while !monitor.line().await.is_empty() {}
 }
+
+#[tokio::test]
+async fn a_script_that_types_its_commands_and_closes_its_side_gets_all_replies() {
+    let rig = Rig::start(Settings::default()).await;
+    let mut client = rig.client().await;
+    client.send_bytes(b"SELECT 1\r\nINCR a\r\nPING\r\n").await;
+    client.end().await;
+    client.expect("+OK :1 +PONG").await;
+    assert_eq!(client.line().await, "");
+}
