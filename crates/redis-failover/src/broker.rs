@@ -6,6 +6,7 @@
 pub(crate) mod external;
 mod member;
 pub(crate) mod raft;
+mod repeated_message;
 
 use std::time::Duration;
 

@@ -118,15 +118,13 @@ impl Cluster {
             request,
             Request::Tune { .. } | Request::LeaveToOthers { .. } | Request::AddPaused { .. }
         );
-        let node = match self {
-            Self::MultiNode(several) if needs_new_fields => several.member_that_may_drop_fields(),
+        let why = match self {
+            Self::MultiNode(several) if needs_new_fields => several.why_fields_may_be_dropped(),
             Self::Alone { .. } | Self::MultiNode(_) => None,
             #[cfg(test)]
             Self::Fake(_) => None,
         }?;
-        Some(format!(
-            "{node} runs an older release that cannot store this, or has not answered yet; nothing was changed"
-        ))
+        Some(format!("{why}; nothing was changed"))
     }
 
     /// The leader's HTTP address, for clients that were refused here; `None` for a single node.

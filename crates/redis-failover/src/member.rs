@@ -74,10 +74,11 @@ impl MemberParts {
         http: Option<SocketAddr>,
         tasks: &mut Tasks,
     ) -> Result<Self, StartError> {
-        let on_one_host = http_addr(config, http, None).map(|http| http.addr);
-        let place = NodeIdentity::bind(config, on_one_host.as_ref(), &context.resolver).await?;
-        let is_last_resort = config.raft.addr.is_none() && place.addr.is_loopback();
-        let http = http_addr(config, http, Some(&place.addr).filter(|_| !is_last_resort));
+        let specific_http_addr = http_addr(config, http, None).map(|http| http.addr);
+        let place =
+            NodeIdentity::bind(config, specific_http_addr.as_ref(), &context.resolver).await?;
+        let is_loopback_fallback = config.raft.addr.is_none() && place.addr.is_loopback();
+        let http = http_addr(config, http, Some(&place.addr).filter(|_| !is_loopback_fallback));
         let sentinel =
             context.sentinel_port.and_then(|port| sentinel_addr(config, &place.addr, port));
         // The names of nodes must not wait behind those of many dead servers.

@@ -312,6 +312,7 @@ impl RaftBroker {
             return MemberAnswer::Fresh(FreshNode {
                 nonce: meta.nonce,
                 list: self.0.settings.initial_members(),
+                addr: Some(self.addr().clone()),
             });
         };
         let members = self.running().map(|running| {
@@ -323,6 +324,7 @@ impl RaftBroker {
             id: meta.id,
             cluster,
             members: members.unwrap_or_default(),
+            addr: Some(self.addr().clone()),
         })
     }
 

@@ -154,15 +154,18 @@ impl MultiNodeCluster {
             member.http = self.http.clone();
             return;
         }
-        let met = self.statuses().get(&member.id).cloned();
-        let Some(TimedStatus { status, at, .. }) = met else { return };
+        let answer = self.statuses().get(&member.id).cloned();
+        let Some(TimedStatus { status, at, .. }) = answer else { return };
         let age = now.since(at);
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         member.http = status.http();
         member.log_index = member.log_index.max(Some(status.log_index));
         member.last_contact_ms =
             Some(member.last_contact_ms.map_or(age_ms, |contact| contact.min(age_ms)));
-        member.reachable |= age < SILENCE_MAX;
+        // A node that answers may still refuse the messages of Raft. Only the leader sends these to all members.
+        let leads_raft = matches!(self.broker, Broker::Raft(_))
+            && self.broker.leader().as_ref() == Some(&self.me);
+        member.reachable |= age < SILENCE_MAX && !leads_raft;
     }
 
     pub(super) fn neighbours(&self) -> Vec<Neighbour> {
@@ -174,12 +177,19 @@ impl MultiNodeCluster {
         self.statuses().iter().filter_map(neighbour).collect()
     }
 
-    /// A member that may drop unknown fields of the record, if there is one.
-    pub(super) fn member_that_may_drop_fields(&self) -> Option<NodeId> {
-        let met = self.statuses();
-        let keeps = |id: &NodeId| met.get(id).is_some_and(|answer| answer.status.keeps_settings);
-        let mut members = self.broker.members().into_iter().map(|member| member.id);
-        members.find(|id| *id != self.me && !keeps(id))
+    /// Why a member may drop unknown fields of the record, if there is such a member.
+    pub(super) fn why_fields_may_be_dropped(&self) -> Option<String> {
+        let others = self.broker.members().into_iter().map(|member| member.id);
+        others.filter(|id| *id != self.me).find_map(|id| {
+            match self.statuses().get(&id).map(|answer| answer.status.keeps_settings) {
+                Some(true) => None,
+                Some(false) => Some(format!("{id} runs an older release that cannot store this: upgrade it")),
+                None => Some(format!(
+                    "{id} has not answered since this node started, and may run an older release that cannot store this: start \
+                     it, remove it, or ask another node"
+                )),
+            }
+        })
     }
 
     pub(super) fn leader_http(&self) -> Option<HttpAddr> {

@@ -517,6 +517,26 @@ fn a_file_chooses_the_store() {
     });
 }
 
+#[test]
+fn a_removal_that_would_leave_no_majority_is_refused() {
+    on_each_broker(|agree| {
+        let mut cluster = Cluster::plan_by(agree, 3);
+        cluster.start_all();
+        let leader = cluster.leader_of_all();
+        let (running, dead) = ((leader + 1) % 3, (leader + 2) % 3);
+        cluster.kill9(dead);
+        wait_until("the leader misses it", PATIENCE, || {
+            let members = cluster.members(leader);
+            members.iter().any(|member| member["reachable"] == false).then_some(())
+        });
+        for (node, status) in [(running, 409), (dead, 200)] {
+            let path = format!("/v1/cluster/members/{}", cluster.id(node));
+            let answer = cluster.node(leader).delete(&path);
+            assert_eq!(answer.status, status, "{agree:?}: {}", answer.body);
+        }
+    });
+}
+
 /// The history is the same on all nodes, regardless of which node wrote it, and no restart
 /// duplicates an entry.
 #[test]

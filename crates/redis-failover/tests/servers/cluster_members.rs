@@ -78,6 +78,10 @@ fn an_added_node_catches_up_and_counts_towards_the_majority() {
     let id = cluster.id(added).to_owned();
     let asked = cluster.follower();
     assert_ne!(asked, added);
+    // Under another name, it would not count its own vote when it leads.
+    let alias = format!(r#"{{"addr":"{}"}}"#, id.replace("127.0.0.1", "localhost"));
+    let answer = cluster.node(asked).post("/v1/cluster/members", &alias);
+    assert!(answer.status == 409 && answer.body.contains(&id), "{}", answer.body);
     add(&mut cluster, asked, &format!(r#"{{"addr":"{id}"}}"#), added);
     wait_for_members(&cluster, &[0, 1, 2, added]);
     wait_until_caught_up(&cluster, added);
@@ -252,6 +256,34 @@ fn a_member_that_lost_its_data_rejoins() {
 }
 
 /// The last line of the output, which says why the node exited. The earlier lines are its log.
+/// As when its volume was not mounted at one start. It answers, but the others know it under another id by now.
+#[test]
+fn a_member_that_gets_its_old_data_back_is_not_counted_and_says_what_to_do() {
+    let mut cluster = Cluster::plan(3);
+    cluster.start_all();
+    cluster.leader_of_all();
+    let lost = cluster.follower();
+    let (dir, old) = (cluster.data_dir(lost), cluster.data_dir(lost).with_extension("old"));
+    cluster.kill9(lost);
+    fs::rename(&dir, &old).expect("the directory is ours");
+    cluster.start(lost);
+    cluster.node(lost).wait_for_log("has lost its stored data", PATIENCE);
+    wait_until_caught_up(&cluster, lost);
+    wait_for_members(&cluster, &[0, 1, 2]);
+
+    cluster.kill9(lost);
+    fs::remove_dir_all(&dir).and_then(|()| fs::rename(&old, &dir)).expect("the directory is ours");
+    cluster.start(lost);
+    cluster.node(lost).wait_for_log("stop it, empty that, and start it again", PATIENCE);
+    let shown = member(&cluster, cluster.leader(), lost).expect("its address is that of a member");
+    assert_eq!(shown["reachable"], false, "{shown}");
+
+    cluster.kill9(lost);
+    fs::remove_dir_all(&dir).expect("the directory is ours");
+    cluster.start(lost);
+    wait_until_caught_up(&cluster, lost);
+}
+
 fn last_line(ended: &Ended) -> String {
     assert_eq!(ended.code(), 1, "{}", ended.stderr);
     let line = ended.stderr.lines().rfind(|line| !line.trim().is_empty());

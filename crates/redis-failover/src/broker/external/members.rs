@@ -118,6 +118,7 @@ impl ExternalBroker {
     /// If the member was not removed, or the outcome is unknown.
     pub(crate) async fn remove(&self, addr: &Addr) -> Result<(), NotChanged> {
         let _alone = self.0.changing.try_lock().map_err(|_| busy())?;
+        let members = self.members();
         let out = {
             let state = self.cluster_state();
             if state.leading_candidacy().is_none() {
@@ -134,6 +135,21 @@ impl ExternalBroker {
             }
             out
         };
+        let (removed, rest): (Vec<_>, Vec<_>) =
+            members.iter().partition(|member| out.contains(&member.id));
+        let down: Vec<String> = rest
+            .iter()
+            .filter(|member| !member.reachable)
+            .map(|member| member.id.to_string())
+            .collect();
+        // Removing a member that is down can only help.
+        if down.len() * 2 >= rest.len() && removed.iter().any(|member| member.reachable) {
+            return Err(refused(format!(
+                "{addr} was not removed, because the other members would have no majority, and no master could be replaced: \
+                 first start or remove {}",
+                down.join(", ")
+            )));
+        }
         let ops = out.iter().map(|id| Op::Delete { path: layout::member(id) }).collect();
         self.change(ops, |members| out.iter().all(|id| !members.contains(id))).await
     }
@@ -146,7 +162,7 @@ impl ExternalBroker {
     ) -> Result<(), NotChanged> {
         let session = self.session().ok_or_else(no_leader)?;
         let own = self.cluster_state().leading_candidacy().cloned().ok_or_else(no_leader)?;
-        let mut joined = self.0.members_changed.subscribe();
+        let mut members_changed = self.0.members_changed.subscribe();
         let written = timeout(AGREE_TIMEOUT, session.write(Some(&own), &ops)).await;
         match written {
             Ok(Ok(_)) => {}
@@ -156,7 +172,7 @@ impl ExternalBroker {
             Ok(Err(NotWritten::Unknown(why))) => return Err(unknown(&why)),
             Err(_) => return Err(unknown("there was no agreement in time")),
         }
-        let seen = joined.wait_for(|_| is_done(&self.cluster_state().voters()));
+        let seen = members_changed.wait_for(|_| is_done(&self.cluster_state().voters()));
         match timeout(AGREE_TIMEOUT, seen).await {
             Ok(_) => Ok(()),
             Err(_) => Err(unknown("it was agreed, but has not reached this node yet")),

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use failover_core::event::Event;
 use failover_core::node::{Leadership, NodeId};
-use failover_core::time::Time;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
@@ -21,8 +20,11 @@ use super::store::{Candidacy, Expect, NotWritten, StoreNews};
 use super::write::{PendingProposal, ProposalWriter};
 use super::{CONTACT_AGE_MAX, ExternalBroker, lock};
 use crate::broker::Ended;
+use crate::broker::repeated_message::RepeatedMessage;
 use crate::tasks::stopped;
 
+/// Why a session is ended on purpose. The store has no problem then.
+const GAVE_WAY: &str = "this node has given way";
 /// How often the node checks whether it may still act.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the node checks whether the store would accept a decision.
@@ -38,8 +40,6 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 const WAITING_MAX: usize = 1024;
 /// Maximum time to write a single value.
 const SINGLE_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A problem that continues is logged again after this time.
-const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// State that outlives a session.
 struct LastingState {
@@ -48,7 +48,7 @@ struct LastingState {
     voters: Vec<NodeId>,
     absent: MissingMembers,
     /// The last problem that was logged, and when.
-    last_logged: Option<(String, Time)>,
+    problem_log: RepeatedMessage,
     /// Whether this node has been a member in this run. A member that was removed must not add itself again.
     joined: bool,
 }
@@ -61,7 +61,7 @@ impl LastingState {
             leadership: Leadership::None,
             voters: Vec::new(),
             absent: MissingMembers::default(),
-            last_logged: None,
+            problem_log: RepeatedMessage::default(),
             joined: false,
         }
     }
@@ -101,6 +101,7 @@ impl ExternalBroker {
                         pause = RETRY_MIN;
                     }
                     match end {
+                        Some(why) if why == GAVE_WAY => {}
                         Some(why) => self.report_no_session(&mut lasting, &why),
                         None => break,
                     }
@@ -176,10 +177,10 @@ impl ExternalBroker {
                 }
             }
             if lock(&self.0.giving_way).take().is_some_and(|token| self.allows(token)) {
-                return Some("this node has given way".to_owned());
+                return Some(GAVE_WAY.to_owned());
             }
             self.advance(served, lasting, &mut tasks).await;
-            // Another process with the name of this node takes the entry along when it ends.
+            // If another process used this node's name, the entry ended with its session. A new session writes it again.
             if lasting.absent.includes(&self.0.settings.own_node.node) {
                 return Some("the entry of this node was removed".to_owned());
             }
@@ -379,14 +380,6 @@ impl ExternalBroker {
 
     /// Logs a problem of the store when it is new, and again after a while.
     fn warn(&self, lasting: &mut LastingState, why: String) {
-        let now = self.0.clock.now();
-        let again = match &lasting.last_logged {
-            Some((said, at)) => *said != why || now.since(*at) >= LOG_INTERVAL,
-            None => true,
-        };
-        if again {
-            tracing::warn!("{} {why}", self.name());
-            lasting.last_logged = Some((why, now));
-        }
+        lasting.problem_log.log(format!("{} {why}", self.name()), self.0.clock.now());
     }
 }

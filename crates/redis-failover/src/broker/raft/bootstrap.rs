@@ -19,6 +19,7 @@ use super::message::{FreshNode, MemberAnswer, MemberCall, MemberStatus};
 use super::store::{Founder, StoredCluster};
 use super::types::{MemberId, format_addrs, random};
 use super::{RaftBroker, lock};
+use crate::broker::repeated_message::{LOG_INTERVAL, RepeatedMessage};
 
 /// How often the other nodes are asked for their state.
 const HELLO_INTERVAL: Duration = Duration::from_millis(100);
@@ -32,8 +33,6 @@ const MAJORITY_WAIT: Duration = Duration::from_secs(1);
 const LOG_DELAY: Duration = Duration::from_secs(3);
 /// How often a node that is not a member yet asks to become one.
 const JOIN_INTERVAL: Duration = Duration::from_millis(500);
-/// How often it logs why it is not a member.
-const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An invitation, and the channel for the number under which this node follows it.
 pub(super) type Invited = (StoredCluster, oneshot::Sender<MemberId>);
@@ -329,23 +328,6 @@ impl RaftBroker {
             }
         }
         Err(why)
-    }
-}
-
-/// Logs a message when it is new, and again after a while.
-#[derive(Default)]
-pub(super) struct RepeatedMessage(Option<(String, Time)>);
-
-impl RepeatedMessage {
-    pub(super) fn log(&mut self, sentence: String, now: Time) {
-        let again = match &self.0 {
-            Some((said, at)) => *said != sentence || now.since(*at) >= LOG_INTERVAL,
-            None => true,
-        };
-        if again {
-            tracing::warn!("{sentence}");
-            self.0 = Some((sentence, now));
-        }
     }
 }
 

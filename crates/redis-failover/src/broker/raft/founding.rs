@@ -11,11 +11,12 @@ use failover_core::addr::Addr;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::bootstrap::{HELLO_TIMEOUT, HelloAnswer, RepeatedMessage};
+use super::bootstrap::{HELLO_TIMEOUT, HelloAnswer};
 use super::message::MemberStatus;
 use super::store::StoredCluster;
 use super::types::{MemberId, Raft, RaftMember, format_addrs, random};
 use super::{RaftBroker, RunningRaft};
+use crate::broker::repeated_message::RepeatedMessage;
 
 /// Time that a founder waits for the first entry before it acts. The one with the lowest address writes it at once.
 const BEGIN_WAIT: Duration = Duration::from_secs(1);

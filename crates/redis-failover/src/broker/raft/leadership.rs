@@ -63,7 +63,7 @@ impl Watcher {
         let calm = (self.election_min / CALM_CHECKS_MIN).clamp(CHECK_INTERVAL, CALM_INTERVAL_MAX);
         let mut pause = CHECK_INTERVAL;
         let (mut leadership, mut voters) = (Leadership::None, Vec::new());
-        let (mut reign, mut agreed_at, mut absent) = (None, None, Vec::new());
+        let (mut led_term, mut agreed_at, mut absent) = (None, None, Vec::new());
         let news = |seen: &MemberMetrics| (seen.vote, self.network.contacts.last_leader_contact());
         let began = self.network.clock.now();
         let mut silence = Silence::new(pause, began, news(&metrics.borrow()));
@@ -99,7 +99,7 @@ impl Watcher {
                     break;
                 }
                 let found =
-                    self.evaluate_leadership(&seen, &mut reign, applied.as_ref(), (now, silent));
+                    self.evaluate_leadership(&seen, &mut led_term, applied.as_ref(), (now, silent));
                 pause =
                     if found == Leadership::None || silent > calm { CHECK_INTERVAL } else { calm };
                 silence.set_pause(pause);
@@ -117,7 +117,7 @@ impl Watcher {
                 self.acting.send_replace(leadership.token());
                 self.send_event(Event::Leadership(leadership.clone())).await;
             }
-            let led = reign.as_ref().filter(|_| leadership.token().is_some());
+            let led = led_term.as_ref().filter(|_| leadership.token().is_some());
             let silent = led.map(|led| self.silent_voters(&metrics.borrow(), led.since, now));
             let silent = silent.unwrap_or_default();
             if silent != absent {
@@ -148,7 +148,7 @@ impl Watcher {
     fn evaluate_leadership(
         &self,
         seen: &MemberMetrics,
-        reign: &mut Option<LedTerm>,
+        led_term: &mut Option<LedTerm>,
         applied: Option<&LogId>,
         (now, silent): (Time, Duration),
     ) -> Leadership {
@@ -162,11 +162,11 @@ impl Watcher {
         };
         if seen.state == ServerState::Leader {
             lease.start_leading(*own, term);
-            let from = match reign {
-                Some(reign) if reign.term == term => reign.log_index,
+            let from = match led_term {
+                Some(led_term) if led_term.term == term => led_term.log_index,
                 Some(_) | None => {
                     let log_index = seen.last_log_index;
-                    *reign = Some(LedTerm { term, since: now, log_index });
+                    *led_term = Some(LedTerm { term, since: now, log_index });
                     log_index
                 }
             };
@@ -191,7 +191,7 @@ impl Watcher {
         // messages as the leader.
         let own_vote = seen.vote.leader_id().voted_for() == Some(*own);
         lease.stop_leading(if own_vote { term } else { term + 1 });
-        *reign = None;
+        *led_term = None;
         if membership.get_node(own).is_none() {
             return Leadership::None;
         }

@@ -14,10 +14,10 @@ use openraft::{ChangeMembers, ServerState};
 use tokio::sync::MutexGuard;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::bootstrap::RepeatedMessage;
 use super::message::{MemberAnswer, MemberCall};
 use super::types::{Batch, LogId, MemberId, MemberMetrics, RaftMember, format_addrs, name};
 use super::{RaftBroker, RunningRaft};
+use crate::broker::repeated_message::RepeatedMessage;
 use crate::broker::{MemberRole, MemberView, NotChanged};
 
 /// Maximum time for a node to answer.
@@ -161,15 +161,19 @@ impl RaftBroker {
     pub(super) async fn reconcile_members(&self) {
         let mut look = interval(RECONCILE_INTERVAL);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut said = RepeatedMessage::default();
+        let (mut other_cluster, mut failure) =
+            (RepeatedMessage::default(), RepeatedMessage::default());
         loop {
             look.tick().await;
             let Ok(running) = self.leading() else { continue };
-            self.look_for_other_cluster(&running, &mut said).await;
+            self.look_for_other_cluster(&running, &mut other_cluster).await;
             let newcomers = self.newcomers(&running).await;
             let Ok(_alone) = self.lock_member_changes() else { continue };
             if let Err(error) = self.reconcile_once(&running, newcomers).await {
-                tracing::warn!("a change of the members could not be completed: {error}");
+                failure.log(
+                    format!("a change of the members could not be completed: {error}"),
+                    self.0.clock.now(),
+                );
             }
         }
     }
@@ -216,6 +220,7 @@ impl RaftBroker {
         out: BTreeSet<MemberId>,
     ) -> Result<(), NotChanged> {
         let Some(cluster) = self.meta().cluster else { return Err(no_leader()) };
+        self.check_own_address(running, addr).await?;
         let id = match self.call(addr, &MemberCall::Invite(cluster), ANSWER_TIMEOUT).await {
             Ok(MemberAnswer::Joined(id)) => id,
             Ok(MemberAnswer::Refused(why)) => {
@@ -241,6 +246,26 @@ impl RaftBroker {
             return Err(refused(format!("{addr} is a member already, under another address")));
         }
         running.add_as_voter(id, addr, out).await
+    }
+
+    /// Refuses another address of a node than its `raft_addr`. As the leader, it would not count its own vote.
+    async fn check_own_address(
+        &self,
+        running: &RunningRaft,
+        addr: &Addr,
+    ) -> Result<(), NotChanged> {
+        let own = match self.call(addr, &MemberCall::Hello, ANSWER_TIMEOUT).await {
+            Ok(MemberAnswer::Fresh(node)) => node.addr,
+            Ok(MemberAnswer::Member(node)) if !running.is_voter(node.id) => node.addr,
+            // The invitation reports these.
+            Ok(_) | Err(_) => None,
+        };
+        match own.filter(|own| own != addr) {
+            Some(own) => Err(refused(format!(
+                "the node at {addr} has the raft_addr {own}: add it under that address, or change its raft_addr"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// The running Raft, if this node leads.
@@ -345,7 +370,10 @@ impl RunningRaft {
         out: BTreeSet<MemberId>,
     ) -> Result<(), NotChanged> {
         let learner = ChangeMembers::AddNodes([(id, RaftMember { addr: addr.clone() })].into());
-        self.change_keeping_learners(learner).await?;
+        let keeps_learners = true;
+        change_result(
+            timeout(AGREE_TIMEOUT, self.raft.change_membership(learner, keeps_learners)).await,
+        )?;
         self.promote(id, addr, out).await
     }
 
@@ -389,15 +417,6 @@ impl RunningRaft {
     /// Changes the members. Those that lose their vote are removed.
     async fn change(&self, change: ChangeMembers<MemberId, RaftMember>) -> Result<(), NotChanged> {
         let written = timeout(AGREE_TIMEOUT, self.raft.change_membership(change, false)).await;
-        change_result(written)
-    }
-
-    /// Changes the members, and keeps those without a vote.
-    async fn change_keeping_learners(
-        &self,
-        change: ChangeMembers<MemberId, RaftMember>,
-    ) -> Result<(), NotChanged> {
-        let written = timeout(AGREE_TIMEOUT, self.raft.change_membership(change, true)).await;
         change_result(written)
     }
 }

@@ -50,6 +50,9 @@ pub(crate) struct FreshNode {
     pub(crate) nonce: u64,
     /// The configured first members of the cluster, including itself.
     pub(crate) list: Vec<Addr>,
+    /// Its `raft_addr`. Older releases do not send it.
+    #[serde(default)]
+    pub(crate) addr: Option<Addr>,
 }
 
 /// A member, and what it knows about its cluster.
@@ -59,6 +62,9 @@ pub(crate) struct MemberStatus {
     pub(crate) cluster: StoredCluster,
     /// The members that it knows. A founder may not know any yet.
     pub(crate) members: Vec<(MemberId, Addr)>,
+    /// Its `raft_addr`. Older releases do not send it.
+    #[serde(default)]
+    pub(crate) addr: Option<Addr>,
 }
 
 /// A message of Raft.

@@ -126,7 +126,7 @@ impl Network {
         }
         if to != self.own {
             return RaftReply::Refused(format!(
-                "this node is the member {}, but the message is for {to}, which may be its earlier id",
+                "this node is the member {}, but the message is for {to}: its raft_data_dir was emptied or restored",
                 self.own
             ));
         }
@@ -201,7 +201,8 @@ impl Network {
             }
             Rpc::PreVote | Rpc::Vote(_) if !is_known_member(raft, from) => {
                 return Err(format!(
-                    "{from} is not a member: it was removed or replaced, or has not been added yet"
+                    "{from} is not a member: it was removed or replaced, or has not been added yet; if it has an outdated \
+                     raft_data_dir, stop it, empty that, and start it again"
                 ));
             }
             Rpc::PreVote => {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::bootstrap::{HELLO_TIMEOUT, HelloAnswer, RepeatedMessage};
+use super::bootstrap::{HELLO_TIMEOUT, HelloAnswer};
 use super::types::format_addrs;
 use super::{RaftBroker, RunningRaft, lock};
+use crate::broker::repeated_message::RepeatedMessage;
 
 /// How long a finding holds. The leader looks more often.
 const FINDING_AGE_MAX: Duration = Duration::from_secs(5);

@@ -141,7 +141,7 @@ struct Batches {
 
 impl Batches {
     async fn run(self, mut waiting: mpsc::Receiver<WaitingProposal>) {
-        let ways = Arc::new(Semaphore::new(BATCHES_MAX));
+        let permits = Arc::new(Semaphore::new(BATCHES_MAX));
         // A proposal that did not fit into the last entry.
         let mut kept: Option<WaitingProposal> = None;
         loop {
@@ -152,7 +152,7 @@ impl Batches {
                 return;
             };
             // Proposals that arrive until then share the entry.
-            let Ok(way) = ways.clone().acquire_owned().await else { return };
+            let Ok(permit) = permits.clone().acquire_owned().await else { return };
             let mut bytes = first.changes.bytes();
             let mut batch = vec![first];
             while batch.len() < BATCH_PROPOSALS_MAX
@@ -173,7 +173,7 @@ impl Batches {
                 (self.raft.clone(), self.ours.clone(), self.to_driver.clone());
             tokio::spawn(async move {
                 write(&raft, &ours, &to_driver, batch).await;
-                drop(way);
+                drop(permit);
             });
         }
     }

@@ -25,13 +25,18 @@ fn decide(own: u16, last_answers: &[(u16, u64, HelloAnswer)], now: u64) -> Boots
 }
 
 fn fresh(number: u16) -> HelloAnswer {
-    HelloAnswer::Fresh(FreshNode { nonce: number.into(), list: [1, 2, 3].map(addr).into() })
+    HelloAnswer::Fresh(FreshNode {
+        addr: None,
+        nonce: number.into(),
+        list: [1, 2, 3].map(addr).into(),
+    })
 }
 
 fn member(founders: &[(u16, u64)], members: &[u16]) -> HelloAnswer {
     let founders =
         founders.iter().map(|(from, nonce)| Founder { addr: addr(*from), nonce: *nonce });
     HelloAnswer::Member(MemberStatus {
+        addr: None,
         id: 7.into(),
         cluster: StoredCluster { id: 9, list: Vec::new(), founders: founders.collect() },
         members: members.iter().map(|from| (MemberId::first(&addr(*from)), addr(*from))).collect(),
@@ -74,7 +79,8 @@ fn that_second_begins_when_the_majority_answers() {
 
 #[test]
 fn no_cluster_is_founded_while_a_node_has_another_list() {
-    let other = HelloAnswer::Fresh(FreshNode { nonce: 2, list: vec![addr(1), addr(2)] });
+    let other =
+        HelloAnswer::Fresh(FreshNode { addr: None, nonce: 2, list: vec![addr(1), addr(2)] });
     assert_eq!(decide(1, &[(2, 0, other), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
 }
 
@@ -114,7 +120,8 @@ fn a_waiting_node_says_what_it_waits_for() {
         newcomer.waiting_reason(&last_answers.collect(), at(now)).unwrap_or_default()
     };
     assert_eq!(waits_for(&[], 2999), "");
-    let other = HelloAnswer::Fresh(FreshNode { nonce: 1, list: vec![addr(1), addr(2)] });
+    let other =
+        HelloAnswer::Fresh(FreshNode { addr: None, nonce: 1, list: vec![addr(1), addr(2)] });
     let why = waits_for(&[(1, other)], 3000);
     assert!(why.contains("10.0.0.1:1 has 10.0.0.1:1, 10.0.0.1:2 for its raft_cluster"), "{why}");
     assert!(why.contains("10.0.0.1:3 does not answer (no route)"), "{why}");
