@@ -9,6 +9,7 @@ mod giving_way;
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::action::Action;
@@ -18,7 +19,6 @@ use failover_core::node::{GroupName, Leadership, NodeId, Token};
 use failover_core::notice::{Notice, What};
 use failover_core::record::{Change, Kind, Occurrence, Phase};
 use failover_core::time::Time;
-use std::sync::Arc;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 use self::cluster_log::log_cluster_event;
@@ -126,7 +126,7 @@ impl Driver {
             }
             timer_at = at;
             let is_due = at.is_some_and(|at| at <= self.clock.now());
-            let mut answers = false;
+            let mut has_answers = false;
             loop {
                 tokio::select! {
                     biased;
@@ -142,15 +142,15 @@ impl Driver {
                         // The timer does not count the time in which the system was suspended.
                         timer_at = None;
                     }
-                    Some(event) = self.receivers.routine.recv(), if !answers => {
+                    Some(event) = self.receivers.routine.recv(), if !has_answers => {
                         round.pending_events.push_back(event);
                         // More answers follow at once, so the senders may run before the next round.
-                        answers = true;
+                        has_answers = true;
                         continue;
                     }
                     () = poll_fn(|cx| self.instances.poll_events(cx, &mut round.pending_events)) => {}
                     // The tasks of the servers get their turn before more groups are woken.
-                    () = tokio::task::yield_now(), if answers || is_due => {}
+                    () = tokio::task::yield_now(), if has_answers || is_due => {}
                     // A timer that has expired is always ready.
                     () = &mut timer, if at.is_some() && !is_due => timer_at = None,
                 }
@@ -202,8 +202,8 @@ impl Driver {
         // Clients that receive an answer or a notice must find the change published. The actions for it have already
         // been started.
         self.publish_changed();
-        for word in round.deferred.drain(..) {
-            match word {
+        for message in round.deferred.drain(..) {
+            match message {
                 DeferredMessage::Occurrence(group, token, occurrence) => {
                     self.hooks.send_recorded(group, token, occurrence);
                 }
@@ -226,9 +226,9 @@ impl Driver {
         if let (Event::Voters(voters), Some(node_calls)) = (&event, &self.node_calls) {
             node_calls.preconnect(voters.iter().filter(|node| *node != self.fleet.me()));
         }
-        let leads = if let Event::Leadership(leads) = &event { Some(leads.token()) } else { None };
-        if let Some(token) = leads {
-            self.hooks.set_leader_token(token);
+        let changes_leader = matches!(event, Event::Leadership(_));
+        if let Event::Leadership(leadership) = &event {
+            self.hooks.set_leader_token(leadership.token());
         }
         let reported =
             if let Event::Testified { group, .. } = &event { Some(group.clone()) } else { None };
@@ -238,7 +238,7 @@ impl Driver {
             self.give_way_if_shut_out(&mut round.giving_way, &group);
             self.give_way_for_repair(&mut round.giving_way_for_repair, &group);
         }
-        if leads.is_some() {
+        if changes_leader {
             self.local_events.handle_leadership(&self.hooks, &self.fleet);
         }
         self.run_actions(round).await;

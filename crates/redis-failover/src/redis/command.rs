@@ -15,7 +15,7 @@ use failover_core::time::Time;
 
 use super::connection::ServerConnection;
 use super::dialogue::{Broken, ReplyMeaning};
-use super::flavor::CommandSet;
+use super::flavor::{self, CommandSet};
 use super::info::{self, Replication, ServerInfo};
 use super::resp::Frame;
 use crate::clock::Clock;
@@ -47,7 +47,7 @@ pub(super) fn fault_before(command: &Command) -> &'static str {
 /// its new role before it accepts a write, if its flavor supports that. Otherwise it is told to save later.
 pub(super) async fn run_command(
     connection: &mut ServerConnection,
-    (run_id, command, remembers): (Option<&Arc<str>>, &Command, bool),
+    (run_id, command, saves_role): (Option<&Arc<str>>, &Command, bool),
     clock: &Clock,
     allowed: &(dyn Fn() -> bool + Sync),
     probe_replies: &mut ProbeReplies,
@@ -58,7 +58,7 @@ pub(super) async fn run_command(
                 .to_owned(),
         );
     };
-    let known = server.commands;
+    let command_set = server.commands;
     if let Command::Promote { run_id: Some(run_id), .. } = command
         && server.run_id.as_ref() != Some(run_id)
     {
@@ -90,12 +90,12 @@ pub(super) async fn run_command(
                 .to_owned(),
         );
     }
-    let mut talk = CommandExchange { connection, clock, allowed, probe_replies };
+    let mut exchange = CommandExchange { connection, clock, allowed, probe_replies };
     let before = match command {
         Command::Promote { .. } | Command::Follow { .. } | Command::Part
-            if known.has_restart_option =>
+            if command_set.has_restart_option =>
         {
-            match talk.read_before(&known).await {
+            match exchange.read_before(&command_set).await {
                 Ok(facts) => Some(facts),
                 Err(why) => return CommandResult::Refused(why),
             }
@@ -110,12 +110,12 @@ pub(super) async fn run_command(
         | Command::Demote { .. }
         | Command::Fence { .. } => None,
     };
-    let mut done = talk.run((&server, before), &known, command, remembers).await;
+    let mut done = exchange.run((&server, before), &command_set, command, saves_role).await;
     if let Ok(Err(refused)) = &done
-        && let Some(older) = known.fallback_for(refused)
+        && let Some(older) = command_set.fallback_for(refused)
         && allowed()
     {
-        let again = talk.run((&server, None), &older, command, remembers).await;
+        let again = exchange.run((&server, None), &older, command, saves_role).await;
         // If both names are refused, the newer one is reported, because it needs the ACL permission.
         if !matches!(&again, Ok(Err(why)) if older.is_refused(why)) {
             done = again;
@@ -146,53 +146,57 @@ impl CommandExchange<'_> {
     async fn run(
         &mut self,
         (server, before): (&ServerInfo, Option<Facts>),
-        known: &CommandSet,
+        command_set: &CommandSet,
         command: &Command,
-        remembers: bool,
+        saves_role: bool,
     ) -> CommandOutcome {
         match command {
             Command::Promote { at_least, fence, .. } => {
-                self.promote(before, known, remembers, (*at_least, *fence)).await
+                self.promote(before, command_set, saves_role, (*at_least, *fence)).await
             }
             // This is done on a connection of its own.
             Command::Snapshot => Ok(Err(unsupported(server, "make a copy here"))),
-            Command::Fence { .. } if known.min_replicas.is_none() => {
+            Command::Fence { .. } if command_set.min_replicas.is_none() => {
                 Ok(Err(unsupported(server, "make its writes depend on its replicas")))
             }
-            Command::Fence { set } => self.fence(known, *set).await,
-            Command::Pause { ms } => match known.pause_writes(*ms) {
-                Some(pause) => self.pause(known, &pause).await,
+            Command::Fence { set } => self.fence(command_set, *set).await,
+            Command::Pause { ms } => match command_set.pause_writes(*ms) {
+                Some(pause) => self.pause(command_set, &pause).await,
                 None => Ok(Err(unsupported(server, "pause writes alone"))),
             },
-            Command::Unpause => match known.resume_writes() {
-                Some(resume) => self.change(known, &resume).await,
+            Command::Unpause => match command_set.resume_writes() {
+                Some(resume) => self.change(command_set, &resume).await,
                 None => Ok(Err(unsupported(server, "pause writes alone"))),
             },
-            Command::Part => match known.make_read_only() {
-                Some(part) => self.change(known, &part).await,
+            Command::Part => match command_set.make_read_only() {
+                Some(part) => self.change(command_set, &part).await,
                 None => Ok(Err(unsupported(server, "be a master that refuses writes"))),
             },
-            Command::Relink => match known.relink() {
-                Some(relink) => self.change(known, &relink).await,
+            Command::Relink => match command_set.relink() {
+                Some(relink) => self.change(command_set, &relink).await,
                 None => Ok(Err(unsupported(server, "reconnect to its master"))),
             },
-            Command::Demote { master, .. } => self.change(known, &known.demote(master)).await,
-            Command::Follow { master, keep, .. } => self.follow(before, known, master, *keep).await,
+            Command::Demote { master, .. } => {
+                self.change(command_set, &command_set.demote(master)).await
+            }
+            Command::Follow { master, keep, .. } => {
+                self.follow(before, command_set, master, *keep).await
+            }
         }
     }
 
     async fn promote(
         &mut self,
         before: Option<Facts>,
-        known: &CommandSet,
-        remembers: bool,
+        command_set: &CommandSet,
+        saves_role: bool,
         (at_least, fence): (Option<u64>, Option<MinReplicas>),
     ) -> CommandOutcome {
         let asked_at = self.clock.now();
-        let mut commands = fence.map(|set| known.fence(set)).unwrap_or_default();
+        let mut commands = fence.map(|set| command_set.fence(set)).unwrap_or_default();
         let settings = commands.len();
-        commands.push(known.promote());
-        commands.extend(known.state_queries());
+        commands.push(command_set.promote());
+        commands.extend(command_set.state_queries());
         // Without a run id, the process may have been replaced.
         if let Some(facts) = &before
             && let Some(least) = at_least.filter(|least| facts.offset < *least)
@@ -203,7 +207,7 @@ impl CommandExchange<'_> {
                 facts.offset
             )));
         }
-        match remembers {
+        match saves_role {
             true => self.connection.command_and_rewrite(&commands).await?,
             false => self.connection.command(&commands).await?,
         }
@@ -217,7 +221,7 @@ impl CommandExchange<'_> {
         if fence.is_some() {
             self.connection.dialogue.note_min_replicas(fence.filter(|_| warnings.is_empty()));
         }
-        let mut facts = self.facts(known, &replies[settings + 1..], asked_at)?;
+        let mut facts = self.facts(command_set, &replies[settings + 1..], asked_at)?;
         if let Some(before) = before {
             facts.second_offset = Some(before.offset).filter(|_| !before.is_master());
         }
@@ -226,46 +230,46 @@ impl CommandExchange<'_> {
     }
 
     /// Sets the minimum of replicas for writes, and saves the configuration. If only saving fails, that is a warning.
-    async fn fence(&mut self, known: &CommandSet, set: MinReplicas) -> CommandOutcome {
+    async fn fence(&mut self, command_set: &CommandSet, set: MinReplicas) -> CommandOutcome {
         let asked_at = self.clock.now();
-        let mut commands = known.fence(set);
+        let mut commands = command_set.fence(set);
         let settings = commands.len();
-        commands.push(words(&["INFO", "replication"]));
-        commands.push(words(&["CONFIG", "REWRITE"]));
+        commands.push(flavor::command(&["INFO", "replication"]));
+        commands.push(flavor::command(&["CONFIG", "REWRITE"]));
         let replies = self.exchange(&commands).await?;
         if let Some(refusal) = replies[..settings].iter().find_map(refusal) {
             self.connection.dialogue.note_min_replicas(None);
             return Ok(Err(refusal));
         }
         self.connection.dialogue.note_min_replicas(Some(set));
-        let facts = self.facts(known, &replies[settings..=settings], asked_at)?;
+        let facts = self.facts(command_set, &replies[settings..=settings], asked_at)?;
         Ok(Ok((facts, warnings_of(&commands[settings + 1..], &replies[settings + 1..]))))
     }
 
     /// Changes one thing, and reads the new state in the same write.
-    async fn change(&mut self, known: &CommandSet, change: &[Bytes]) -> CommandOutcome {
+    async fn change(&mut self, command_set: &CommandSet, change: &[Bytes]) -> CommandOutcome {
         let asked_at = self.clock.now();
         let mut commands = vec![change.to_vec()];
-        commands.extend(known.state_queries());
+        commands.extend(command_set.state_queries());
         let replies = self.exchange(&commands).await?;
         if let Some(refusal) = refusal(&replies[0]) {
             return Ok(Err(refusal));
         }
-        Ok(Ok((self.facts(known, &replies[1..], asked_at)?, Vec::new())))
+        Ok(Ok((self.facts(command_set, &replies[1..], asked_at)?, Vec::new())))
     }
 
-    async fn pause(&mut self, known: &CommandSet, pause: &[Bytes]) -> CommandOutcome {
-        let done = self.change(known, pause).await?;
+    async fn pause(&mut self, command_set: &CommandSet, pause: &[Bytes]) -> CommandOutcome {
+        let done = self.change(command_set, pause).await?;
         fault::point("switchover-paused").await.map_err(Broken::Garbage)?;
         Ok(done)
     }
 
     /// Reads the state of a server right before a command, if its flavor does not report the old state itself. During a
     /// full copy nothing may be sent, because the process would end.
-    async fn read_before(&mut self, known: &CommandSet) -> Result<Facts, String> {
+    async fn read_before(&mut self, command_set: &CommandSet) -> Result<Facts, String> {
         let asked_at = self.clock.now();
-        let facts = match self.exchange(&known.state_queries()).await {
-            Ok(replies) => self.facts(known, &replies, asked_at),
+        let facts = match self.exchange(&command_set.state_queries()).await {
+            Ok(replies) => self.facts(command_set, &replies, asked_at),
             Err(broken) => Err(broken),
         };
         let facts = facts.map_err(|broken| match broken {
@@ -290,7 +294,7 @@ impl CommandExchange<'_> {
     async fn follow(
         &mut self,
         before: Option<Facts>,
-        known: &CommandSet,
+        command_set: &CommandSet,
         master: &Addr,
         keep: Keep,
     ) -> CommandOutcome {
@@ -315,18 +319,18 @@ impl CommandExchange<'_> {
                 return Ok(Ok((facts, Vec::new())));
             }
         }
-        let follow = &known.follow(master, keep);
-        if known.has_split_state {
+        let follow = &command_set.follow(master, keep);
+        if command_set.has_split_state {
             // Nothing else is changed, and another round trip would use up time.
-            let done = self.change(known, follow).await?;
+            let done = self.change(command_set, follow).await?;
             return Ok(
                 done.map(|(facts, warnings)| (Facts { second_offset: was, ..facts }, warnings))
             );
         }
         let mut warnings = Vec::new();
         let mut done = None;
-        if known.multi {
-            done = self.follow_in_transaction(follow, known, &mut warnings).await?;
+        if command_set.multi {
+            done = self.follow_in_transaction(follow, command_set, &mut warnings).await?;
         }
         let facts = if let Some(facts) = done {
             facts
@@ -342,12 +346,12 @@ impl CommandExchange<'_> {
             if let Some(refusal) = refusal(&replies[0]) {
                 return Ok(Err(refusal));
             }
-            let rest = role_change_extras(known);
+            let rest = role_change_extras(command_set);
             let replies = self.exchange(&rest).await?;
             warnings = warnings_of(&rest, &replies);
             let asked_at = self.clock.now();
-            let replies = self.exchange(&known.state_queries()).await?;
-            self.facts(known, &replies, asked_at)?
+            let replies = self.exchange(&command_set.state_queries()).await?;
+            self.facts(command_set, &replies, asked_at)?
         };
         Ok(Ok((facts, warnings)))
     }
@@ -358,15 +362,15 @@ impl CommandExchange<'_> {
     async fn follow_in_transaction(
         &mut self,
         follow: &[Bytes],
-        known: &CommandSet,
+        command_set: &CommandSet,
         warnings: &mut Vec<String>,
     ) -> Result<Option<Facts>, Broken> {
         let mut body = vec![follow.to_vec()];
-        body.extend(role_change_extras(known));
-        let mut commands = vec![words(&["MULTI"])];
+        body.extend(role_change_extras(command_set));
+        let mut commands = vec![flavor::command(&["MULTI"])];
         commands.extend(body.iter().cloned());
-        commands.push(words(&["EXEC"]));
-        commands.push(words(&["INFO", "replication"]));
+        commands.push(flavor::command(&["EXEC"]));
+        commands.push(flavor::command(&["INFO", "replication"]));
         let asked_at = self.clock.now();
         let replies = self.exchange(&commands).await?;
         let [.., Frame::Array(results), _] = replies.as_slice() else { return Ok(None) };
@@ -374,7 +378,7 @@ impl CommandExchange<'_> {
             return Ok(None);
         }
         *warnings = warnings_of(&body, results);
-        Ok(Some(self.facts(known, &replies[replies.len() - 1..], asked_at)?))
+        Ok(Some(self.facts(command_set, &replies[replies.len() - 1..], asked_at)?))
     }
 
     async fn exchange(&mut self, commands: &[Vec<Bytes>]) -> Result<Vec<Frame>, Broken> {
@@ -398,13 +402,13 @@ impl CommandExchange<'_> {
     /// The state of a server, from its answers to [`CommandSet::state_queries`].
     fn facts(
         &mut self,
-        known: &CommandSet,
+        command_set: &CommandSet,
         replies: &[Frame],
         asked_at: Time,
     ) -> Result<Facts, Broken> {
         let refused = || Broken::Garbage("INFO was refused after the command".to_owned());
         let (replication, role) = match replies {
-            [server, replication, role] if known.has_split_state => {
+            [server, replication, role] if command_set.has_split_state => {
                 self.connection.dialogue.note_server(server.text().ok_or_else(refused)?)?;
                 (replication, Some(role))
             }
@@ -427,19 +431,15 @@ impl CommandExchange<'_> {
 
 /// The other parts of a change of role: save the configuration, and disconnect the clients so that they look for the
 /// master again.
-fn role_change_extras(known: &CommandSet) -> Vec<Vec<Bytes>> {
+fn role_change_extras(command_set: &CommandSet) -> Vec<Vec<Bytes>> {
     let mut commands = Vec::new();
-    if known.config_rewrite {
-        commands.push(words(&["CONFIG", "REWRITE"]));
+    if command_set.config_rewrite {
+        commands.push(flavor::command(&["CONFIG", "REWRITE"]));
     }
-    for kind in known.client_kill_types {
-        commands.push(words(&["CLIENT", "KILL", "TYPE", kind]));
+    for kind in command_set.client_kill_types {
+        commands.push(flavor::command(&["CLIENT", "KILL", "TYPE", kind]));
     }
     commands
-}
-
-fn words(words: &[&str]) -> Vec<Bytes> {
-    words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect()
 }
 
 fn unsupported(server: &ServerInfo, what: &str) -> String {

@@ -287,8 +287,8 @@ impl LentConnection {
     /// The next result from the data that has arrived.
     pub(super) fn next_event(&mut self, clock: &Clock) -> Option<ConnectionEvent> {
         loop {
-            if let Some(heard) = self.dialogue.next_probe(clock.now()) {
-                return Some(heard);
+            if let Some(received) = self.dialogue.next_probe(clock.now()) {
+                return Some(received);
             }
             if let Some(end) = self.end.take() {
                 return Some(Err(end));
@@ -315,14 +315,14 @@ fn receive(
     tls: &mut Option<TlsSession>,
     input: &mut BytesMut,
 ) -> io::Result<usize> {
-    READ_BUFFER.with_borrow_mut(|room| {
-        let bytes = rustix::net::recv(&socket, &mut room[..], RecvFlags::empty())?.0;
+    READ_BUFFER.with_borrow_mut(|buffer| {
+        let bytes = rustix::net::recv(&socket, &mut buffer[..], RecvFlags::empty())?.0;
         let Some(tls) = tls else {
-            input.extend_from_slice(&room[..bytes]);
+            input.extend_from_slice(&buffer[..bytes]);
             return Ok(bytes);
         };
         let answer = tls
-            .decrypt(&room[..bytes], input)
+            .decrypt(&buffer[..bytes], input)
             .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
         // There is always room for the few bytes of a handshake.
         let is_sent = answer.is_empty()

@@ -20,12 +20,17 @@ const SECOND_ATTEMPT_DELAY: Duration = Duration::from_millis(50);
 const OWN_NAME_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
 /// Why a connection could not be opened.
+#[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectError {
     /// No process listens at the address.
+    #[error("connection refused")]
     Refused,
     /// This node lacks file descriptors, memory or free ports.
+    #[error("{0}")]
     Local(String),
+    #[error("{0}")]
     Unreachable(String),
+    #[error("{0}")]
     Unresolved(String),
 }
 
@@ -133,8 +138,7 @@ mod tests {
         let open = listener.local_addr().expect("it is bound");
         // No process listens on this other loopback address.
         let closed = SocketAddr::from(([127, 0, 0, 2], open.port()));
-        let connection =
-            connect_first(&[closed, open], None).await.ok().expect("the second accepts");
+        let connection = connect_first(&[closed, open], None).await.expect("the second accepts");
         assert_eq!(connection.dialogue.socket(), open);
         assert!(matches!(
             connect_first(&[closed, reserve()], None).await,
@@ -156,7 +160,7 @@ mod tests {
     async fn dropping_a_connection_resets_it_instead_of_closing_it_gracefully() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("it is bound");
-        let mut connection = connect_first(&[addr], None).await.ok().expect("it accepts");
+        let mut connection = connect_first(&[addr], None).await.expect("it accepts");
         let (mut stream, _) = listener.accept().await.expect("a client");
         connection.send_probe(1, Time::ZERO).await.expect("it is written");
         drop(connection);
@@ -181,7 +185,7 @@ mod tests {
         tokio::time::sleep(SECOND_ATTEMPT_DELAY / 2).await;
         assert!(!connecting.is_finished(), "the first attempt is lost");
         let _accepted = listener.accept().expect("the one that waits");
-        connecting.await.expect("no panic").ok().expect("the second attempt gets through");
+        connecting.await.expect("no panic").expect("the second attempt gets through");
         assert!(started_at.elapsed() < CONNECT_TIMEOUT * 9 / 10, "{:?}", started_at.elapsed());
     }
 }

@@ -150,11 +150,11 @@ impl CommandSet {
     #[must_use]
     pub(crate) fn follow(&self, master: &Addr, keep: Keep) -> Vec<Bytes> {
         let port = master.port().to_string();
-        let mut words = vec![self.replicaof, master.host(), &port];
+        let mut parts = vec![self.replicaof, master.host(), &port];
         if self.has_restart_option && keep == Keep::Nothing {
-            words.push(RESTART);
+            parts.push(RESTART);
         }
-        command(&words)
+        command(&parts)
     }
 
     /// Makes a master refuse writes, as a replica of `master` or without a change of role.
@@ -166,15 +166,15 @@ impl CommandSet {
     /// Makes a server refuse writes without following another one, if it has such a state.
     #[must_use]
     pub(crate) fn make_read_only(&self) -> Option<Vec<Bytes>> {
-        let is_there = self.write_pause == PauseCommands::ReadOnly;
-        is_there.then(|| command(&[&[self.replicaof][..], &READ_ONLY].concat()))
+        let is_supported = self.write_pause == PauseCommands::ReadOnly;
+        is_supported.then(|| command(&[&[self.replicaof][..], &READ_ONLY].concat()))
     }
 
     /// Closes the connection to its master. A replica opens it again at once.
     #[must_use]
     pub(crate) fn relink(&self) -> Option<Vec<Bytes>> {
-        let can = !self.client_kill_types.is_empty();
-        can.then(|| command(&["CLIENT", "KILL", "TYPE", "master"]))
+        let is_supported = !self.client_kill_types.is_empty();
+        is_supported.then(|| command(&["CLIENT", "KILL", "TYPE", "master"]))
     }
 
     /// Pauses all writes for at most this time. `None` if writes cannot be paused alone.
@@ -251,20 +251,20 @@ impl CommandSet {
     }
 
     fn of_redis(version: Version) -> Self {
-        let mut words = ALL_REDIS;
+        let mut set = ALL_REDIS;
         if version < Version::new(5, 0, 0) {
-            words.replicaof = SLAVEOF;
-            words.replica_term = "slave";
-            words.min_replicas = Some(["min-slaves-to-write", "min-slaves-max-lag"]);
+            set.replicaof = SLAVEOF;
+            set.replica_term = "slave";
+            set.min_replicas = Some(["min-slaves-to-write", "min-slaves-max-lag"]);
         }
         // `CLIENT PAUSE` of older servers has no `WRITE`, and would also pause this program.
         if version < Version::new(6, 2, 0) {
-            words.write_pause = PauseCommands::None;
+            set.write_pause = PauseCommands::None;
         }
         if version < Version::new(2, 8, 12) {
-            words.client_kill_types = &[];
+            set.client_kill_types = &[];
         }
-        words
+        set
     }
 }
 
@@ -278,7 +278,8 @@ pub(crate) fn is_at_least(flavor: Flavor, number: Version, version: Version) -> 
     }
 }
 
-fn command(words: &[&str]) -> Vec<Bytes> {
+/// A command from its words.
+pub(super) fn command(words: &[&str]) -> Vec<Bytes> {
     words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect()
 }
 

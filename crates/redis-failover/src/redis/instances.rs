@@ -142,15 +142,15 @@ impl Instances {
 
     /// Follows the host name of a master that was replaced, in case it is moved to the new one.
     pub(crate) fn note_replaced(&self, master: &Addr) {
-        if let Some(number) = self.index_by_addr.get(master) {
-            self.all[*number].task.name_check.repeat(master, &self.probe_context);
+        if let Some(index) = self.index_by_addr.get(master) {
+            self.all[*index].task.name_check.repeat(master, &self.probe_context);
         }
     }
 
     /// Stops the task of a server and closes its connections.
     pub(crate) fn forget(&mut self, addr: &Addr) {
-        if let Some(number) = self.index_by_addr.remove(addr) {
-            self.all.remove(number);
+        if let Some(index) = self.index_by_addr.remove(addr) {
+            self.all.remove(index);
         }
         self.probe_context.unannounced.remove(addr);
         lock(&self.probe_context.own_names).remove(addr);
@@ -160,12 +160,12 @@ impl Instances {
     /// Probes a server. Replaces a probe that was not sent yet.
     pub(crate) fn probe(&mut self, group: &GroupName, addr: &Addr, seq: ProbeSeq, fresh: bool) {
         let (poll, clock) = (self.poll.get_ref(), self.probe_context.clock);
-        if !fresh && let Some(number) = self.index_by_addr.get(addr) {
-            let place = &mut self.all[*number];
-            if place.lent.is_none() {
-                place.borrow_connection(poll, *number);
+        if !fresh && let Some(index) = self.index_by_addr.get(addr) {
+            let entry = &mut self.all[*index];
+            if entry.lent.is_none() {
+                entry.borrow_connection(poll, *index);
             }
-            if place.lent.as_mut().is_some_and(|lent| lent.send_probe(seq, clock.now())) {
+            if entry.lent.as_mut().is_some_and(|lent| lent.send_probe(seq, clock.now())) {
                 return;
             }
         }
@@ -184,16 +184,16 @@ impl Instances {
             let login = self.logins.of(group);
             ProbeTask::start(addr.clone(), login, Arc::clone(&self.probe_context))
         };
-        let number = *self.index_by_addr.entry(addr.clone()).or_insert_with(|| {
+        let index = *self.index_by_addr.entry(addr.clone()).or_insert_with(|| {
             self.all.insert(InstanceEntry { lent: None, addr: addr.clone(), task: start() })
         });
-        let place = &mut self.all[number];
-        if place.task.is_finished() {
+        let entry = &mut self.all[index];
+        if entry.task.is_finished() {
             tracing::error!(%group, "the probe task for {addr} crashed and was restarted; please report this");
-            place.task = start();
+            entry.task = start();
         }
-        place.give_back(self.poll.get_ref());
-        &place.task
+        entry.give_back(self.poll.get_ref());
+        &entry.task
     }
 
     /// Waits for data on lent connections, and adds the events for it.
@@ -234,9 +234,9 @@ impl Instances {
         let count = epoll::wait(self.poll.get_ref(), &mut woken, Some(&NO_WAIT)).unwrap_or(0);
         self.has_more = count == EPOLL_EVENTS_MAX;
         for event in &woken[..count] {
-            let (flags, number) = (event.flags, usize::try_from(event.data.u64()));
-            if let Some(place) = number.ok().and_then(|number| self.all.get_mut(number)) {
-                place.read_events(
+            let (flags, index) = (event.flags, usize::try_from(event.data.u64()));
+            if let Some(entry) = index.ok().and_then(|index| self.all.get_mut(index)) {
+                entry.read_events(
                     flags.intersects(CLOSED_FLAGS),
                     &self.probe_context.clock,
                     events,
@@ -249,12 +249,12 @@ impl Instances {
 
 impl InstanceEntry {
     /// Takes the connection of the task, if it is lent.
-    fn borrow_connection(&mut self, poll: &OwnedFd, number: usize) {
+    fn borrow_connection(&mut self, poll: &OwnedFd, index: usize) {
         let Some(connection) = self.task.slot.borrow_connection() else { return };
         // If this fails, the connection is closed, and the task opens a new one.
         let Ok(lent) = connection.lend() else { return };
         let flags = epoll::EventFlags::IN | epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
-        let data = epoll::EventData::new_u64(u64::try_from(number).unwrap_or(u64::MAX));
+        let data = epoll::EventData::new_u64(u64::try_from(index).unwrap_or(u64::MAX));
         if epoll::add(poll, &lent.stream, data, flags).is_ok() {
             self.lent = Some(lent);
         }
@@ -274,10 +274,10 @@ impl InstanceEntry {
         if let Some(lent) = &mut self.lent {
             lent.receive(is_over);
         }
-        while let Some(heard) = self.lent.as_mut().and_then(|lent| lent.next_event(clock)) {
-            let (event, goes_on) = to_event(&self.addr, heard);
+        while let Some(received) = self.lent.as_mut().and_then(|lent| lent.next_event(clock)) {
+            let (event, is_usable) = to_event(&self.addr, received);
             events.push_back(event);
-            if !goes_on {
+            if !is_usable {
                 self.lent = None;
             }
         }

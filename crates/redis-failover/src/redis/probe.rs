@@ -145,10 +145,10 @@ impl Task {
             self.main = self.slot.take_back();
         }
         while let Some(main) = &mut self.main
-            && let Poll::Ready(heard) = main.poll_event(&self.probe_context.clock, cx)
+            && let Poll::Ready(received) = main.poll_event(&self.probe_context.clock, cx)
         {
-            let (event, goes_on) = to_event(&self.addr, heard);
-            if !goes_on {
+            let (event, is_usable) = to_event(&self.addr, received);
+            if !is_usable {
                 self.main = None;
             }
             if let Event::Probed { outcome: Probed::Replied { .. }, .. } = event {
@@ -351,10 +351,10 @@ impl Task {
 }
 
 /// The event for what arrived on a connection, and whether the connection can still be used.
-pub(super) fn to_event(addr: &Addr, heard: ConnectionEvent) -> (Event, bool) {
-    let (addr, goes_on) =
-        (addr.clone(), heard.as_ref().is_ok_and(|(_, outcome)| accepts_login(outcome)));
-    let event = match heard {
+pub(super) fn to_event(addr: &Addr, received: ConnectionEvent) -> (Event, bool) {
+    let (addr, is_usable) =
+        (addr.clone(), received.as_ref().is_ok_and(|(_, outcome)| accepts_login(outcome)));
+    let event = match received {
         Ok((seq, outcome)) => Event::Probed { addr, seq, outcome },
         Err(Broken::Ended | Broken::Rejected(_)) => Event::Ended { addr },
         // This ends all open questions on the connection.
@@ -362,7 +362,7 @@ pub(super) fn to_event(addr: &Addr, heard: ConnectionEvent) -> (Event, bool) {
             Event::Probed { addr, seq: ProbeSeq::MAX, outcome: Probed::Garbage(what) }
         }
     };
-    (event, goes_on)
+    (event, is_usable)
 }
 
 /// A login is valid for one connection. After a refusal another connection is needed, or a corrected password would

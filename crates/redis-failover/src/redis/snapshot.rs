@@ -62,8 +62,8 @@ async fn request_snapshot(
     let begun = Interview::begin(addr, login, &probe_context.resolver, probe_context.clock).await;
     let mut interview = match begun {
         Ok(interview) => interview,
-        Err(mute) => {
-            let why = describe(mute);
+        Err(error) => {
+            let why = describe(error);
             return CommandResult::Refused(format!("{why}; the command was not sent"));
         }
     };
@@ -78,12 +78,12 @@ async fn request_snapshot(
     match interview.start_long_command(command).await {
         Ok(None) => CommandResult::Done { facts: Box::new(facts), warnings: Vec::new() },
         Ok(Some(refusal)) => CommandResult::Refused(refusal),
-        Err(mute) => CommandResult::Unknown(describe(mute)),
+        Err(error) => CommandResult::Unknown(describe(error)),
     }
 }
 
-fn describe(mute: InterviewError) -> String {
-    match mute {
+fn describe(error: InterviewError) -> String {
+    match error {
         InterviewError::Refused => "connection refused".to_owned(),
         InterviewError::Unreachable(why)
         | InterviewError::Rejected(why)

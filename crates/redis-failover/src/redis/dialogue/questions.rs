@@ -56,7 +56,7 @@ impl Dialogue {
     /// Until when the usual probe is sufficient. In the past if there is more to ask.
     fn basic_probe_until(&self) -> Time {
         let is_usual = self.has_no_log.is_some()
-            && self.commands().is_some_and(|words| !words.has_split_state);
+            && self.commands().is_some_and(|commands| !commands.has_split_state);
         match (self.min_replicas_at, self.memory_asked_at) {
             (Some(min_replicas), Some(memory)) if is_usual => self
                 .keys
@@ -77,7 +77,7 @@ impl Dialogue {
     }
 
     fn write_probe(&mut self, out: &mut BytesMut, seq: ProbeSeq, asked_at: Time) {
-        let has_split_state = self.commands().map(|words| words.has_split_state);
+        let has_split_state = self.commands().map(|commands| commands.has_split_state);
         if has_split_state != Some(false) {
             encode_command(out, &["INFO", "server"]);
             self.expected.push_back(ExpectedReply::Server);
@@ -124,7 +124,7 @@ impl Dialogue {
     /// The bytes that name the connection; empty if the server cannot do that. This is known after its first answer.
     pub(crate) fn encode_client_name(&mut self) -> Bytes {
         let mut out = BytesMut::new();
-        if self.commands().is_some_and(|words| words.client_name) {
+        if self.commands().is_some_and(|commands| commands.client_name) {
             encode_command(&mut out, &["CLIENT", "SETNAME", CLIENT_NAME]);
             self.expected.push_back(ExpectedReply::Name);
         }
@@ -144,7 +144,7 @@ impl Dialogue {
     /// The bytes of `CONFIG REWRITE`; empty if the server cannot save its role. A refusal is only logged.
     pub(crate) fn encode_rewrite(&mut self) -> Bytes {
         let mut out = BytesMut::new();
-        if self.commands().is_some_and(|words| words.config_rewrite) {
+        if self.commands().is_some_and(|commands| commands.config_rewrite) {
             encode_command(&mut out, &["CONFIG", "REWRITE"]);
             self.expected.push_back(ExpectedReply::Rewrite);
         }

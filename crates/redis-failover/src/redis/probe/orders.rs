@@ -9,7 +9,7 @@ use crate::clock::Clock;
 use crate::fault;
 use crate::redis::command::{ProbeReplies, REPLY_AGE_MAX, fault_before, run_command};
 use crate::redis::connection::ServerConnection;
-use crate::redis::dial::{ConnectError, connect};
+use crate::redis::dial::connect;
 use crate::redis::dialogue::{Broken, ReplyMeaning};
 use crate::redis::order::Order;
 
@@ -39,8 +39,8 @@ impl Task {
             // Late replies would be mistaken for answers to newer questions.
             self.main = None;
         }
-        for taken in answered {
-            if let ReplyMeaning::Probe(seq, outcome) = taken {
+        for reply in answered {
+            if let ReplyMeaning::Probe(seq, outcome) = reply {
                 self.report_probe(seq, outcome).await;
             }
         }
@@ -123,12 +123,7 @@ impl Task {
     async fn open_main(&mut self, answered: &mut ProbeReplies) -> Result<(), String> {
         let (addr, context) = (&self.addr, &self.probe_context);
         let opened = connect(addr.clone(), context.resolver.clone()).await;
-        let mut main = opened.map_err(|error| match error {
-            ConnectError::Refused => "connection refused".to_owned(),
-            ConnectError::Local(why)
-            | ConnectError::Unreachable(why)
-            | ConnectError::Unresolved(why) => why,
-        })?;
+        let mut main = opened.map_err(|error| error.to_string())?;
         main.dialogue.report_to(context.unannounced.of(addr));
         let identified = async {
             main.greet(addr, &self.login, OWN_PROBE, context.clock.now()).await.map_err(explain)?;
