@@ -51,6 +51,11 @@ pub struct GroupView {
 }
 
 impl GroupView {
+    /// Whether the address is that of the master or of another instance.
+    pub fn has_instance(&self, addr: &Addr) -> bool {
+        self.instances.iter().any(|instance| instance.addr == *addr)
+    }
+
     /// The master, if this node sees it down.
     pub fn master_if_down(&self) -> Option<&InstanceView> {
         self.instances.first().filter(|one| one.addr == self.master && one.state == State::Down)

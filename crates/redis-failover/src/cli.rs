@@ -41,6 +41,8 @@ mod top;
 mod unused_variables;
 
 use std::ffi::OsString;
+use std::io;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -119,6 +121,31 @@ pub fn load<A: Into<OsString>>(
     args: impl IntoIterator<Item = A>,
     environment: impl Fn(&str) -> Option<OsString>,
 ) -> Result<Parsed, ConfigError> {
+    parse(args, environment, |_| Ok(()))
+}
+
+/// Like [`load`], for a reload of the node that these arguments have started.
+///
+/// # Errors
+/// Also if a file is a pipe: it would be empty now, which sets everything to its default.
+pub fn load_again<A: Into<OsString>>(
+    args: impl IntoIterator<Item = A>,
+    environment: impl Fn(&str) -> Option<OsString>,
+) -> Result<Parsed, ConfigError> {
+    parse(args, environment, |path| {
+        if !path.metadata().is_ok_and(|file| file.file_type().is_fifo()) {
+            return Ok(());
+        }
+        let error = io::Error::other("it is a pipe, which can be read only once; restart the node");
+        Err(ConfigError::Unreadable { path: path.to_owned(), error })
+    })
+}
+
+fn parse<A: Into<OsString>>(
+    args: impl IntoIterator<Item = A>,
+    environment: impl Fn(&str) -> Option<OsString>,
+    check_file: impl Fn(&Path) -> Result<(), ConfigError>,
+) -> Result<Parsed, ConfigError> {
     let args = with_two_dashes(args.into_iter().map(Into::into));
     let program = program();
     let named =
@@ -160,9 +187,11 @@ pub fn load<A: Into<OsString>>(
         given.or_else(|| environment(variable)).filter(|path| !path.is_empty())
     };
     if let Some(path) = path(SENTINEL, SENTINEL_ENVIRONMENT) {
+        check_file(Path::new(&path))?;
         draft.add_sentinel_file(read_sentinel_file(Path::new(&path))?)?;
     }
     if let Some(path) = path(CONFIG, CONFIG_ENVIRONMENT) {
+        check_file(Path::new(&path))?;
         draft.add_file(read_file(Path::new(&path))?)?;
     }
     draft.add(from_environment(environment)?)?;

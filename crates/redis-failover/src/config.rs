@@ -17,6 +17,7 @@ mod file;
 mod front;
 mod given;
 mod hooks;
+mod invalid;
 mod journal;
 mod listen;
 mod password;
@@ -46,6 +47,7 @@ pub(crate) use file::read as read_file;
 pub use front::FrontConfig;
 pub(crate) use given::Given;
 pub use hooks::{ScriptLimits, Scripts, WEBHOOKS_MAX, WebhookConfig};
+use invalid::{InvalidSetting, Table};
 pub use journal::JournalConfig;
 pub use listen::ListenAddr;
 pub(crate) use password::{Password, password_in, read_password};
@@ -60,7 +62,7 @@ pub(crate) use sentinel::read as read_sentinel_file;
 #[cfg(feature = "cli")]
 pub(crate) use settings::SECTIONS;
 pub(crate) use settings::Setting;
-pub(crate) use value::{Value, parse_server, split_addresses};
+pub(crate) use value::{Value, parse_server, parse_servers};
 
 pub use crate::tls::{ListenTlsConfig, TlsConfig};
 
@@ -248,13 +250,6 @@ pub enum LogFormat {
     Json,
 }
 
-/// A validation error with its group and settings, which are used to look up its position.
-pub(crate) struct InvalidSetting {
-    pub(crate) group: Option<usize>,
-    pub(crate) keys: Vec<&'static str>,
-    pub(crate) message: String,
-}
-
 impl Default for Config {
     fn default() -> Self {
         Self {
@@ -348,32 +343,25 @@ impl Config {
     /// Like [`Config::validate`], but the error names the settings, so that their position can be found.
     pub(crate) fn check(&self) -> Result<(), InvalidSetting> {
         if self.addr.is_some() && !cfg!(feature = "http") {
-            return Err(InvalidSetting {
-                group: None,
-                keys: vec!["addr"],
-                message: "addr is set, but this build serves no HTTP: it lacks the feature http"
-                    .to_owned(),
-            });
+            return Err(InvalidSetting::new(
+                &["addr"],
+                "addr is set, but this build serves no HTTP: it lacks the feature http".to_owned(),
+            ));
         }
         if let (Some(addr), Some(sentinel)) = (&self.addr, &self.sentinel_addr)
             && addr.overlaps(sentinel)
         {
-            return Err(InvalidSetting {
-                group: None,
-                keys: vec!["sentinel_addr", "addr"],
-                message: format!(
+            return Err(InvalidSetting::new(
+                &["sentinel_addr", "addr"],
+                format!(
                     "addr is {addr} and sentinel_addr is {sentinel}, but HTTP and Sentinel clients need different ports"
                 ),
-            });
+            ));
         }
         if let Some(path) = &self.sentinel_password_file
             && let Err(message) = read_password(path, "password")
         {
-            return Err(InvalidSetting {
-                group: None,
-                keys: vec!["sentinel_password_file"],
-                message,
-            });
+            return Err(InvalidSetting::new(&["sentinel_password_file"], message));
         }
         self.check_tls()?;
         self.check_build(cfg!(not(redis_failover_no_zookeeper)))?;
@@ -414,22 +402,6 @@ impl GroupConfig {
             scripts: None,
             paused: false,
         }
-    }
-}
-
-impl InvalidSetting {
-    /// The message of a policy error names its settings, which is how their position is found.
-    fn of_policy(group: Option<usize>, message: String) -> Self {
-        let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        let keys = message
-            .split(|c| !is_word(c))
-            .filter_map(|word| Setting::of_key(word).map(|setting| setting.key))
-            .collect();
-        Self { group, keys, message }
-    }
-
-    fn of_masters(message: String) -> Self {
-        Self { group: None, keys: vec!["masters"], message }
     }
 }
 

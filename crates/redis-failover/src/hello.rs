@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::feed::{Feed, FeedItem};
+use crate::plural::counted;
 use crate::published::Published;
 use crate::redis::{Client, Frame, Login, Logins, Unanswered};
 
@@ -137,13 +138,13 @@ async fn announce_master(group: &GroupView, login: Login) {
         }
         _ if notified.is_empty() => {}
         _ if stale.is_empty() => {
-            tracing::info!(group = %name, "{} running Sentinels were told about the new master {master}", notified.len());
+            tracing::info!(group = %name, "running Sentinels were told about the new master {master}");
         }
         Ok(Err(why)) => {
-            tracing::warn!(group = %name, "{} running Sentinels report a master other than {master}, and could not be updated: {why}", stale.len());
+            tracing::warn!(group = %name, "a master other than {master} is reported by {}, which could not be updated: {why}", counted(stale.len(), "running Sentinel"));
         }
         Ok(Ok(())) | Err(_) => {
-            tracing::warn!(group = %name, "{} running Sentinels report a master other than {master}: stop them", stale.len());
+            tracing::warn!(group = %name, "a master other than {master} is reported by {}: stop the Sentinels", counted(stale.len(), "running Sentinel"));
         }
     }
 }
@@ -186,7 +187,7 @@ async fn announce_until_agreed(
             continue;
         }
         let Ok(named) = Addr::new(&hello.master.0, hello.master.1) else { continue };
-        if !group.instances.iter().any(|instance| instance.addr == named) {
+        if !group.has_instance(&named) {
             continue;
         }
         let id = hello.id.clone();

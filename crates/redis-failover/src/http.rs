@@ -42,7 +42,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::Response;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{delete, get, post, put};
 use failover_core::event;
 use failover_core::notice::Notice;
@@ -77,7 +77,7 @@ const HISTORY_LIMIT_MAX: usize = 1000;
 const HISTORY_LIMIT: usize = 100;
 /// Maximum number of problems in a health response. Further problems are only counted.
 const HEALTH_PROBLEMS_MAX: usize = 100;
-/// Maximum number of responses covering all groups that are built at the same time. They are the only expensive work here,
+/// Maximum number of responses covering all groups that are built at the same time. They are expensive,
 /// and must not take processor time from the loop.
 const LISTS_AT_ONCE_MAX: usize = 1;
 /// A node's data is stale if the node has not heard from the others for this long.
@@ -255,10 +255,6 @@ pub(crate) fn router(context: ApiState) -> Router {
         .route("/v1/health", get(health::show))
         .method_not_allowed_fallback(wrong_method);
     Router::new()
-        .route(
-            "/master",
-            get(masters::list).post(masters::add).put(masters::replace).delete(masters::remove),
-        )
         .route("/v1/groups", get(groups::list))
         .route("/v1/groups/{group}", get(groups::one).put(register::add))
         .route("/v1/groups/{group}/doctor", get(doctor::show))
@@ -283,6 +279,11 @@ pub(crate) fn router(context: ApiState) -> Router {
         .route("/v1/cluster/members", get(cluster::members).post(cluster::add))
         .route("/v1/cluster/members/{member}", delete(cluster::remove))
         .route("/v1/hooks", get(list_hooks))
+        .route_layer(from_fn(body::refuse_fields_in_query))
+        .route(
+            "/master",
+            get(masters::list).post(masters::add).put(masters::replace).delete(masters::remove),
+        )
         .fallback(other_path)
         .method_not_allowed_fallback(wrong_method)
         .layer(who_may)

@@ -85,15 +85,15 @@ fn raise_descriptor_limit() {
 }
 
 async fn run(config: Config, level: log::Level) -> Result<ExitCode, StartError> {
-    let (alone, groups) = (config.broker == BrokerKind::None, config.all_groups().count());
-    let others = config.raft.cluster.iter().any(|addr| Some(addr) != config.raft.addr.as_ref());
-    let single = config.broker == BrokerKind::Raft && !others;
+    let (has_no_broker, groups) = (config.broker == BrokerKind::None, config.all_groups().count());
+    let has_others = config.raft.cluster.iter().any(|addr| Some(addr) != config.raft.addr.as_ref());
+    let is_only_raft_node = config.broker == BrokerKind::Raft && !has_others;
     let speaks_tls = config.addr.as_ref().is_some_and(ListenAddr::is_tls);
     // Do this before the program reports that it runs, because a signal may follow at once.
     let mut hangups = config.reload_on_hup.then(|| signal(SignalKind::hangup()).ok()).flatten();
     let mut signals = signals(hangups.is_none());
-    let taken = move |config: &Config| level.set(config.log.level);
-    let guard = Guard::builder(config).reload_with(read_again, taken).start().await?;
+    let on_reloaded = move |config: &Config| level.set(config.log.level);
+    let guard = Guard::builder(config).reload_with(read_again, on_reloaded).start().await?;
     match guard.http_addr() {
         Some(addr) if speaks_tls => tracing::info!("listening on {addr} with TLS"),
         Some(addr) => tracing::info!("listening on {addr}"),
@@ -103,15 +103,15 @@ async fn run(config: Config, level: log::Level) -> Result<ExitCode, StartError> 
     if let Some(hangups) = hangups.take() {
         tokio::spawn(reload_on_signal(hangups, guard.reloader(), systemd.clone()));
     }
-    if single {
+    if is_only_raft_node {
         tracing::warn!(
-            "Raft runs on a single node, because raft_cluster names no other: decisions survive a restart, but no node acts \
+            "Raft runs on a is_only_raft_node node, because raft_cluster names no other: decisions survive a restart, but no node acts \
              while this one is down; use three nodes in production"
         );
     }
-    if alone {
+    if has_no_broker {
         tracing::warn!(
-            "this node is alone (broker none) and stores nothing on disk: after a restart it only knows the configured \
+            "this node is has_no_broker (broker none) and stores nothing on disk: after a restart it only knows the configured \
              groups ({groups}), and asks their servers for the master; an unfinished failover is not resumed"
         );
     }
@@ -136,7 +136,7 @@ async fn run(config: Config, level: log::Level) -> Result<ExitCode, StartError> 
 
 /// Reads the settings from the same sources as at the start.
 fn read_again() -> Result<Config, ConfigError> {
-    match cli::load(std::env::args_os(), |name| std::env::var_os(name))? {
+    match cli::load_again(std::env::args_os(), |name| std::env::var_os(name))? {
         Parsed::Run(config) => Ok(*config),
         Parsed::Print(_) | Parsed::Doctor(_) | Parsed::Migrate(_) | Parsed::Job(_) => {
             unreachable!("these arguments started the daemon")

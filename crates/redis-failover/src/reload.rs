@@ -124,16 +124,16 @@ impl Reloader {
         let result = reload.await.unwrap_or(Err(ReloadError::NotPossible));
         match &result {
             Ok(Reloaded { added, needs_restart }) => {
-                let mut said = "the settings were read again".to_owned();
+                let mut line = "the settings were read again".to_owned();
                 if !added.is_empty() {
                     let added: Vec<&str> = added.iter().map(GroupName::as_str).collect();
-                    said += &format!("; new groups: {}", added.join(", "));
+                    line += &format!("; new groups: {}", added.join(", "));
                 }
                 if needs_restart.is_empty() {
-                    tracing::info!("{said}");
+                    tracing::info!("{line}");
                 } else {
                     let names = needs_restart.join(", ");
-                    tracing::warn!("{said}; these changes need a restart: {names}");
+                    tracing::warn!("{line}; these changes need a restart: {names}");
                 }
             }
             Err(error) => {
@@ -155,7 +155,7 @@ impl ReloaderInner {
         let new = tokio::task::spawn_blocking(move || read()).await.map_err(panicked)??;
         let mut next = in_force.clone();
         let needs_restart = next.apply_reload(new, &|name| self.published.named(name).is_some());
-        let rules = self.rules(&next)?;
+        let translated = self.policies_and_logins(&next)?;
 
         let added = self.added(&next);
         // With `new`, the configured groups replace all others.
@@ -166,13 +166,13 @@ impl ReloaderInner {
             let is_added =
                 |group: &&GroupConfig| added.iter().any(|name| name.as_str() == group.name);
             early.groups.extend(next.groups.iter().filter(is_added).cloned());
-            self.apply(self.rules(&early)?).await;
+            self.apply(self.policies_and_logins(&early)?).await;
             if let Err(refused) = self.register(&next).await {
-                self.apply(self.rules(&in_force)?).await;
+                self.apply(self.policies_and_logins(&in_force)?).await;
                 return Err(ReloadError::Groups(refused));
             }
         }
-        self.apply(rules).await;
+        self.apply(translated).await;
         if catch_unwind(AssertUnwindSafe(|| (source.on_reloaded)(&next))).is_err() {
             tracing::error!(
                 "the new settings are in force, but the host panicked when it received them"
@@ -196,7 +196,10 @@ impl ReloaderInner {
     }
 
     /// Translates a configuration for the core and for the connections to servers.
-    fn rules(&self, config: &Config) -> Result<(Policies, LoginsByGroup), ConfigError> {
+    fn policies_and_logins(
+        &self,
+        config: &Config,
+    ) -> Result<(Policies, LoginsByGroup), ConfigError> {
         let invalid = |error: StartError| ConfigError::Invalid(error.to_string());
         let told = self.policies.load().told.clone();
         let policies = Policies { told, ..policies(config).map_err(invalid)? };

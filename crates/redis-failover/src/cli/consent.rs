@@ -52,7 +52,7 @@ impl Consent {
         if self.is_given {
             return Ok(());
         }
-        confirm(&plan.render(output), "Continue?")
+        confirm(&plan.render(output))
     }
 }
 
@@ -60,15 +60,15 @@ impl Consent {
 ///
 /// # Errors
 /// If the user does not agree, or there is no terminal to ask.
-pub(super) fn ask(matches: &ArgMatches, plan: &[String], question: &str) -> Result<(), Failure> {
+pub(super) fn ask(matches: &ArgMatches, plan: &[String]) -> Result<(), Failure> {
     if Consent::read(matches).is_given {
         return Ok(());
     }
     let lines: Vec<String> = plan.iter().map(|line| clean(line)).collect();
-    confirm(&lines.join("\n"), question)
+    confirm(&lines.join("\n"))
 }
 
-fn confirm(plan: &str, question: &str) -> Result<(), Failure> {
+fn confirm(plan: &str) -> Result<(), Failure> {
     let mut shown = std::io::stderr();
     let _ = writeln!(shown, "{plan}");
     if !std::io::stdin().is_terminal() || !shown.is_terminal() {
@@ -77,7 +77,7 @@ fn confirm(plan: &str, question: &str) -> Result<(), Failure> {
             "nothing was changed: there is no terminal to ask for confirmation; add --yes to do it without asking",
         ));
     }
-    let _ = write!(shown, "{question} [y/N] ");
+    let _ = write!(shown, "Continue? [y/N] ");
     let mut said = String::new();
     let _ = std::io::stdin().lock().read_line(&mut said);
     match said.trim().to_ascii_lowercase().as_str() {

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::pin::pin;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -85,7 +86,7 @@ pub(super) fn read(
         output: Output::read(matches, environment),
         matches: matches.clone(),
     };
-    Ok(Parsed::Job(Job::new(import.run())))
+    Ok(Parsed::Job(Job::with_output(import.output.clone(), async |_| import.run().await)))
 }
 
 impl Import {
@@ -107,10 +108,21 @@ impl Import {
             true => "They are paused: only the Sentinels act.".to_owned(),
             false => "They are active: no Sentinel may act on them any more.".to_owned(),
         });
-        consent::ask(&self.matches, &plan, "Continue?")?;
+        consent::ask(&self.matches, &plan)?;
+        // From the first change on, Ctrl-C no longer ends the process by itself.
+        let mut interrupted = pin!(tokio::signal::ctrl_c());
         let mut exit = Exit::Done;
         for group in &found {
-            if !self.register(group).await? {
+            let is_ready = tokio::select! {
+                biased;
+                Ok(()) = &mut interrupted => {
+                    let name = &group.monitored.name;
+                    let why = format!("interrupted at {name}; the groups before it are imported: run the command again for the rest");
+                    return Err(Failure::new(Exit::Unknown, why));
+                }
+                is_ready = self.register(group) => is_ready?,
+            };
+            if !is_ready {
                 exit = Exit::Refused;
             }
         }

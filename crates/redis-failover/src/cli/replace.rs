@@ -71,7 +71,7 @@ pub(super) fn args(command: Command) -> Command {
 pub(super) fn read(
     (matches, environment): (&ArgMatches, Environment<'_>),
     kind: &'static str,
-    mut wish: Map<String, Value>,
+    mut body: Map<String, Value>,
     longer: Duration,
 ) -> Result<Parsed, ConfigError> {
     let nodes = Nodes::read(matches, environment)?;
@@ -80,13 +80,13 @@ pub(super) fn read(
     let group = matches.get_one::<String>(GROUP).cloned().unwrap_or_default();
     let is_dry_run = matches.get_flag(DRY_RUN);
     if let Some(to) = matches.get_one::<String>(TO) {
-        wish.insert("to".to_owned(), json!(to));
+        body.insert("to".to_owned(), json!(to));
     }
     let path = format!("/v1/groups/{}/{kind}", segment(&group));
     Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         let limit = CHANGE_TIMEOUT + longer;
         if is_dry_run || !consent.is_given() {
-            let mut dry_run = wish.clone();
+            let mut dry_run = body.clone();
             dry_run.insert("dry_run".to_owned(), json!(true));
             let answer = nodes.ask(&Method::POST, &path, Some(&dry_run.into()), limit).await?;
             let planned: ReplacementReport = answer.read()?;
@@ -102,10 +102,10 @@ pub(super) fn read(
             // A switchover waits for the replica that the user confirmed. A failover promotes the best replica, which may be
             // a different one.
             if kind == "switchover" {
-                wish.insert("to".to_owned(), json!(planned.new_master));
+                body.insert("to".to_owned(), json!(planned.new_master));
             }
         }
-        let answer = nodes.ask(&Method::POST, &path, Some(&wish.into()), limit).await?;
+        let answer = nodes.ask(&Method::POST, &path, Some(&body.into()), limit).await?;
         if output.json {
             output.print(&answer.text());
         }

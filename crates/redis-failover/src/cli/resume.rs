@@ -41,17 +41,18 @@ async fn resume(
         Some(group) => format!("/v1/groups/{}/resume", segment(group)),
         None => "/v1/resume".to_owned(),
     };
-    let rests = |group: &&ShownGroup| matches!(group.status.as_str(), "paused" | "halted");
+    let is_paused_or_halted =
+        |group: &&ShownGroup| matches!(group.status.as_str(), "paused" | "halted");
     let why = |group: &ShownGroup| {
         let ShownGroup { name, status, status_reason, .. } = group;
         let why = status_reason.as_deref().unwrap_or("the reason is not known");
         format!("{name} is {status}: {why}")
     };
-    let is_needless = !groups.iter().any(|group| rests(&group));
+    let is_needless = !groups.iter().any(|group| is_paused_or_halted(&group));
     let mut steps: Vec<String> =
-        groups.iter().filter(rests).take(operate::NAMED_MAX).map(why).collect();
+        groups.iter().filter(is_paused_or_halted).take(operate::NAMED_MAX).map(why).collect();
     steps.push("a dead master is replaced again, at once if it is dead now".to_owned());
-    let warnings = groups.iter().filter(rests).flat_map(second_masters);
+    let warnings = groups.iter().filter(is_paused_or_halted).flat_map(second_masters);
     let warnings = warnings.take(operate::NAMED_MAX).collect();
     let change = ChangeRequest { method: Method::POST, path, body: None };
     let plan = Preview { title: format!("resume {which}"), steps, warnings };

@@ -8,8 +8,7 @@ use failover_core::addr::Addr;
 use super::Environment;
 use super::login::tls_files;
 use crate::config::{
-    ConfigError, DISARMED, Origin, SecretString, TlsConfig, parse_server, read_password,
-    split_addresses,
+    ConfigError, DISARMED, Origin, SecretString, TlsConfig, parse_servers, read_password,
 };
 use crate::redis::{Client, ENDED, Frame, Unanswered};
 use crate::tls::Tls;
@@ -153,11 +152,7 @@ impl SentinelAccess {
 /// The addresses in a flag.
 pub(super) fn addrs(matches: &ArgMatches, name: &'static str) -> Result<Vec<Addr>, ConfigError> {
     let given = matches.get_one::<String>(name).map_or("", String::as_str);
-    split_addresses(given)
-        .map(|text| {
-            parse_server(text).map_err(|fault| Origin::Flag { name }.error(fault.to_string()))
-        })
-        .collect()
+    parse_servers(given).map_err(|fault| Origin::Flag { name }.error(fault.to_string()))
 }
 
 impl Sentinel {

@@ -96,7 +96,7 @@ pub(super) fn read(
         output: Output::read(matches, environment),
         matches: matches.clone(),
     };
-    Ok(Parsed::Job(Job::new(takeover.run())))
+    Ok(Parsed::Job(Job::with_output(takeover.output.clone(), async |_| takeover.run().await)))
 }
 
 impl Takeover {
@@ -146,7 +146,7 @@ impl Takeover {
             "- When all of them have it and no failover is in progress, the nodes act.".to_owned(),
         );
         plan.push("In between no failover is possible, usually for less than a second.".to_owned());
-        consent::ask(&self.matches, &plan, "Continue?")?;
+        consent::ask(&self.matches, &plan)?;
         let mut signals = signals();
         self.pause(&group).await?;
         let mut changed = Vec::new();
@@ -200,7 +200,7 @@ impl Takeover {
             format!("- {} will be told the current master.", listed(&sentinel_groups)),
             "- When all of them see it, they get their old quorums, and act.".to_owned(),
         ];
-        consent::ask(&self.matches, &plan, "Continue?")?;
+        consent::ask(&self.matches, &plan)?;
         let mut signals = signals();
         self.pause(&group).await?;
         let armed = tokio::select! {

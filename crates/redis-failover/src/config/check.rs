@@ -6,7 +6,8 @@ use failover_core::addr::Addr;
 use failover_core::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MAX, Policy};
 
 use super::{
-    BrokerKind, Config, FAILOVER_TIMEOUT_MAX, InvalidSetting, SavedState, check_group_name, raft,
+    BrokerKind, Config, FAILOVER_TIMEOUT_MAX, InvalidSetting, SavedState, Table, check_group_name,
+    raft,
 };
 
 impl Config {
@@ -21,7 +22,7 @@ impl Config {
         let message = format!(
             "{key} needs ZooKeeper, but this build has no client for it: build without --cfg redis_failover_no_zookeeper"
         );
-        Err(InvalidSetting { group: None, keys: vec![key], message })
+        Err(InvalidSetting::new(&[key], message))
     }
 
     pub(super) fn check_broker(&self) -> Result<(), InvalidSetting> {
@@ -35,13 +36,8 @@ impl Config {
 
     /// With a store, a node is named by its address for other nodes, or else by the address of its HTTP API.
     pub(super) fn check_name(&self) -> Result<(), InvalidSetting> {
-        let problem = |message| {
-            Err(InvalidSetting {
-                group: None,
-                keys: vec!["node_addr", "raft_addr", "addr"],
-                message,
-            })
-        };
+        let problem =
+            |message| Err(InvalidSetting::new(&["node_addr", "raft_addr", "addr"], message));
         match &self.raft.addr {
             Some(addr) if raft::is_unspecified(addr) => problem(format!(
                 "node_addr is {addr}, but the other nodes cannot connect to that address: write the \
@@ -111,11 +107,10 @@ impl Config {
         }
         for (index, group) in self.groups.iter().enumerate() {
             let name = &group.name;
-            let problem = |key, why: String| InvalidSetting {
-                group: Some(index),
-                // A group without a name has that of its master.
-                keys: vec![key, "master"],
-                message: format!("group \"{name}\": {why}"),
+            // A group without a name has that of its master.
+            let problem = |key, why: String| {
+                InvalidSetting::new(&[key, "master"], format!("group \"{name}\": {why}"))
+                    .within(Table::Group(index))
             };
             check_group_name(name).map_err(|why| problem("name", why))?;
             if !names.insert(name.clone()) {
@@ -145,14 +140,14 @@ impl Config {
             let name = &group.name;
             let owner = name.parse().ok().and_then(|addr: Addr| owners.get(&addr));
             if let Some(owner) = owner.filter(|owner| *owner != name) {
-                return Err(InvalidSetting {
-                    group: Some(index),
-                    keys: vec!["name"],
-                    message: format!(
+                return Err(InvalidSetting::new(
+                    &["name"],
+                    format!(
                         "group \"{name}\": the name is the address of an instance of the group \
                          \"{owner}\""
                     ),
-                });
+                )
+                .within(Table::Group(index)));
             }
         }
         Ok(())

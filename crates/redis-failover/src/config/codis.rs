@@ -222,7 +222,7 @@ fn check_wait(key: &'static str, time: Duration) -> Result<(), InvalidSetting> {
 }
 
 fn problem<T>(keys: &[&'static str], message: String) -> Result<T, InvalidSetting> {
-    Err(InvalidSetting { group: None, keys: keys.to_vec(), message })
+    Err(InvalidSetting::new(keys, message))
 }
 
 #[cfg(test)]

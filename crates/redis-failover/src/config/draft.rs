@@ -8,7 +8,10 @@ use super::given::{Given, GivenFile, GivenFront, GivenGroup, GivenWebhook};
 use super::sentinel::SentinelFile;
 use super::settings::Set;
 use super::value::ValueError;
-use super::{BrokerKind, Config, ConfigError, GroupConfig, InvalidSetting, Origin};
+use super::{BrokerKind, Config, ConfigError, GroupConfig, InvalidSetting, Origin, Table};
+
+/// Where the settings of a table were written, and where it begins.
+type TableOrigins = BTreeMap<Table, (BTreeMap<&'static str, Origin>, Origin)>;
 
 /// The settings while the sources are read.
 #[derive(Default)]
@@ -17,6 +20,7 @@ pub(crate) struct Draft {
     login: DraftLogin,
     deferred: DeferredValues,
     origins: BTreeMap<&'static str, Origin>,
+    tables: TableOrigins,
     groups: Vec<GivenGroup>,
     webhooks: Vec<GivenWebhook>,
     sentinel: Option<SentinelFile>,
@@ -36,14 +40,14 @@ impl Draft {
         self.groups.extend(file.groups);
         self.webhooks.extend(file.webhooks);
         for GivenFront { origin, front } in file.fronts {
+            self.tables.insert(Table::Front(self.config.fronts.len()), (BTreeMap::new(), origin));
             self.config.fronts.push(front);
-            self.origins.entry("front").or_insert(origin);
         }
         Ok(())
     }
 
     /// Adds the values of a source, which override the present ones. An empty text does not change a setting, as in the
-    /// original. Only `addr` and `sentinel_addr` can be set to an empty text.
+    /// original. The exceptions are those of `Setting::takes_empty`.
     pub(crate) fn add(&mut self, mut source: Vec<Given>) -> Result<(), ConfigError> {
         source.retain(|given| !given.value.is_empty_text() || given.setting.takes_empty());
         refuse_two_passwords(&source)?;
@@ -74,8 +78,9 @@ impl Draft {
         self.config.cluster_secret = self.deferred.secret.read("secret", origin)?;
         for GivenWebhook { origin, mut webhook, secret } in std::mem::take(&mut self.webhooks) {
             webhook.secret = secret.read("secret", Some(&origin))?;
+            self.tables
+                .insert(Table::Webhook(self.config.webhooks.len()), (BTreeMap::new(), origin));
             self.config.webhooks.push(webhook);
-            self.origins.entry("webhook").or_insert(origin);
         }
         let origin = |key| self.origins.get(key);
         self.config.zk.password =
@@ -83,19 +88,18 @@ impl Draft {
         self.config.zk.tls = self.deferred.zk_tls(origin("zk_tls"))?;
         self.config.etcd.password =
             self.deferred.etcd_password.read("password", origin("etcd_password_file"))?;
-        let mut origins = Vec::new();
         for group in std::mem::take(&mut self.groups) {
             let (group, its_origins, origin) =
                 group.build(&self.config, &self.login, &self.origins)?;
+            self.tables.insert(Table::Group(self.config.groups.len()), (its_origins, origin));
             self.config.groups.push(group);
-            origins.push((its_origins, origin));
         }
         match self.config.check().and_then(|()| self.config.check_command_timeouts()) {
             Ok(()) => {
                 self.config.derive_values();
                 Ok(self.config)
             }
-            Err(problem) => Err(locate(problem, &self.origins, &origins)),
+            Err(problem) => Err(locate(problem, &self.origins, &self.tables)),
         }
     }
 
@@ -224,15 +228,15 @@ fn refuse_two_passwords(source: &[Given]) -> Result<(), ConfigError> {
 fn locate(
     problem: InvalidSetting,
     outer: &BTreeMap<&'static str, Origin>,
-    groups: &[(BTreeMap<&'static str, Origin>, Origin)],
+    tables: &TableOrigins,
 ) -> ConfigError {
-    let group = problem.group.and_then(|index| groups.get(index));
+    let table = problem.table.and_then(|table| tables.get(&table));
     let find = |origins: &BTreeMap<_, Origin>| {
         problem.keys.iter().find_map(|key| origins.get(key).cloned())
     };
-    let origin = group
+    let origin = table
         .and_then(|(own, _)| find(own))
-        .or_else(|| group.map(|(_, header)| header.clone()))
+        .or_else(|| table.map(|(_, header)| header.clone()))
         .or_else(|| find(outer));
     match origin {
         Some(origin) => origin.error(problem.message),

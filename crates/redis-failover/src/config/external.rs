@@ -186,7 +186,7 @@ pub(super) fn path(given: Option<&str>, default: &str) -> String {
 }
 
 fn problem<T>(keys: &[&'static str], message: String) -> Result<T, InvalidSetting> {
-    Err(InvalidSetting { group: None, keys: keys.to_vec(), message })
+    Err(InvalidSetting::new(keys, message))
 }
 
 pub(super) fn check_servers(key: &'static str, servers: &[String]) -> Result<(), InvalidSetting> {

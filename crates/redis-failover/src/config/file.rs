@@ -12,7 +12,6 @@ use std::sync::Arc;
 use failover_core::addr::Addr;
 use failover_core::policy::InstancePolicy;
 use secrecy::{ExposeSecret, SecretString};
-use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::given::{GivenFile, GivenFront, GivenGroup, GivenWebhook};
@@ -116,26 +115,12 @@ impl<'a> TomlReader<'a> {
         for entry in self.entries(table) {
             let key = &entry.key;
             if key == "group" {
-                let DeValue::Array(tables) = entry.value else {
-                    return Err(entry.key_at.error("a group is written [[group]]"));
-                };
-                for table in tables {
-                    file.groups.push(self.group(table)?);
-                }
+                file.groups = self.tables(entry, "a group is written [[group]]", Self::group)?;
             } else if key == "webhook" {
-                let DeValue::Array(tables) = entry.value else {
-                    return Err(entry.key_at.error("a webhook is written [[webhook]]"));
-                };
-                for table in tables {
-                    file.webhooks.push(self.webhook(table)?);
-                }
+                file.webhooks =
+                    self.tables(entry, "a webhook is written [[webhook]]", Self::webhook)?;
             } else if key == "front" {
-                let DeValue::Array(tables) = entry.value else {
-                    return Err(entry.key_at.error("a front is written [[front]]"));
-                };
-                for table in tables {
-                    file.fronts.push(self.front(table)?);
-                }
+                file.fronts = self.tables(entry, "a front is written [[front]]", Self::front)?;
             } else if Setting::is_table(key) {
                 let DeValue::Table(table) = entry.value else {
                     let message = format!("\"{key}\" is a table: write [{key}]");
@@ -151,6 +136,22 @@ impl<'a> TomlReader<'a> {
         Ok(file)
     }
 
+    /// Reads each table of an array. `usage` is the error if the value is something else.
+    fn tables<T>(
+        &self,
+        entry: KeyAndValue<'a>,
+        usage: &str,
+        read: impl Fn(&Self, Origin, DeTable<'a>) -> Result<T, ConfigError>,
+    ) -> Result<Vec<T>, ConfigError> {
+        let DeValue::Array(items) = entry.value else { return Err(entry.key_at.error(usage)) };
+        let tables = items.into_iter().map(|item| {
+            let origin = self.origin(item.span().start);
+            let DeValue::Table(table) = item.into_inner() else { return Err(origin.error(usage)) };
+            read(self, origin, table)
+        });
+        tables.collect()
+    }
+
     fn given(&self, table: &str, entry: KeyAndValue<'a>) -> Result<Given, ConfigError> {
         let Some(setting) = Setting::in_file(table, &entry.key) else {
             return Err(unknown(table, &entry));
@@ -158,11 +159,7 @@ impl<'a> TomlReader<'a> {
         Ok(Given { setting, value: self.value(entry.value), origin: entry.value_at })
     }
 
-    fn group(&self, table: Spanned<DeValue<'a>>) -> Result<GivenGroup, ConfigError> {
-        let origin = self.origin(table.span().start);
-        let DeValue::Table(table) = table.into_inner() else {
-            return Err(origin.error("a group is written [[group]]"));
-        };
+    fn group(&self, origin: Origin, table: DeTable<'a>) -> Result<GivenGroup, ConfigError> {
         let mut origins = BTreeMap::new();
         let (mut name, mut master, mut replicas, mut given) = (None, None, Vec::new(), Vec::new());
         let (mut instances, mut paused) = (BTreeMap::new(), false);
@@ -189,14 +186,8 @@ impl<'a> TomlReader<'a> {
                     origins.insert("paused", entry.value_at);
                 }
                 "instance" => {
-                    let DeValue::Array(tables) = entry.value else {
-                        return Err(entry
-                            .key_at
-                            .error("an instance is written [[group.instance]]"));
-                    };
-                    for table in tables {
-                        let origin = self.origin(table.span().start);
-                        let (addr, rules) = self.instance(table)?;
+                    let usage = "an instance is written [[group.instance]]";
+                    for (origin, addr, rules) in self.tables(entry, usage, Self::instance)? {
                         if instances.insert(addr.clone(), rules).is_some() {
                             return Err(origin.error(format!("{addr} is given twice")));
                         }
@@ -219,11 +210,11 @@ impl<'a> TomlReader<'a> {
     }
 
     /// The settings of one instance.
-    fn instance(&self, table: Spanned<DeValue<'a>>) -> Result<(Addr, InstancePolicy), ConfigError> {
-        let origin = self.origin(table.span().start);
-        let DeValue::Table(table) = table.into_inner() else {
-            return Err(origin.error("an instance is written [[group.instance]]"));
-        };
+    fn instance(
+        &self,
+        origin: Origin,
+        table: DeTable<'a>,
+    ) -> Result<(Origin, Addr, InstancePolicy), ConfigError> {
         let (mut addr, mut set) = (None, InstancePolicy::default());
         for entry in self.entries(table) {
             let (at, key) = (entry.value_at, entry.key);
@@ -241,14 +232,10 @@ impl<'a> TomlReader<'a> {
             }
         }
         let addr = addr.ok_or_else(|| origin.error("this instance has no addr"))?;
-        Ok((addr, set))
+        Ok((origin, addr, set))
     }
 
-    fn webhook(&self, table: Spanned<DeValue<'a>>) -> Result<GivenWebhook, ConfigError> {
-        let origin = self.origin(table.span().start);
-        let DeValue::Table(table) = table.into_inner() else {
-            return Err(origin.error("a webhook is written [[webhook]]"));
-        };
+    fn webhook(&self, origin: Origin, table: DeTable<'a>) -> Result<GivenWebhook, ConfigError> {
         let (mut webhook, mut secret) = (WebhookConfig::new("", ""), Password::None);
         for entry in self.entries(table) {
             let (at, key) = (entry.value_at, entry.key);
@@ -281,11 +268,7 @@ impl<'a> TomlReader<'a> {
         Ok(GivenWebhook { origin, webhook, secret })
     }
 
-    fn front(&self, table: Spanned<DeValue<'a>>) -> Result<GivenFront, ConfigError> {
-        let origin = self.origin(table.span().start);
-        let DeValue::Table(table) = table.into_inner() else {
-            return Err(origin.error("a front is written [[front]]"));
-        };
+    fn front(&self, origin: Origin, table: DeTable<'a>) -> Result<GivenFront, ConfigError> {
         let (mut listen, mut front) = (None, FrontConfig::new(ListenAddr::any(0), ""));
         for entry in self.entries(table) {
             let (at, key) = (entry.value_at, entry.key);

@@ -9,7 +9,7 @@ use failover_core::policy::GROUP_NAME_BYTES_MAX;
 use failover_core::record::HookEvent;
 use secrecy::{ExposeSecret, SecretString};
 
-use super::{Config, InvalidSetting};
+use super::{Config, InvalidSetting, Table};
 
 /// Maximum number of webhooks of a node.
 pub const WEBHOOKS_MAX: usize = 64;
@@ -97,7 +97,7 @@ impl WebhookConfig {
 
 impl Scripts {
     /// The scripts with the names of their settings.
-    fn paths(&self) -> impl Iterator<Item = (&'static str, &Path)> {
+    pub(super) fn paths(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         [
             ("notification_script", &self.notification),
             ("client_reconfig_script", &self.client_reconfig),
@@ -130,14 +130,13 @@ impl Config {
     }
 
     pub(super) fn check_hooks(&self) -> Result<(), InvalidSetting> {
-        let whole = |key, message| InvalidSetting { group: None, keys: vec![key], message };
+        let whole = |key, message| InvalidSetting::new(&[key], message);
         self.scripts.check().map_err(|(key, message)| whole(key, message))?;
         for (index, group) in self.groups.iter().enumerate() {
             let Some(scripts) = &group.scripts else { continue };
-            scripts.check().map_err(|(key, message)| InvalidSetting {
-                group: Some(index),
-                keys: vec![key],
-                message: format!("group \"{}\": {message}", group.name),
+            scripts.check().map_err(|(key, message)| {
+                InvalidSetting::new(&[key], format!("group \"{}\": {message}", group.name))
+                    .within(Table::Group(index))
             })?;
         }
         let limits = &self.script_limits;
@@ -162,42 +161,50 @@ impl Config {
             );
             return Err(whole("script_env", message));
         }
-        self.check_webhooks().map_err(|message| whole("webhook", message))
+        for (index, webhook) in self.webhooks.iter().enumerate() {
+            let checked = webhook.check(&self.webhooks[..index]);
+            checked.map_err(|message| {
+                InvalidSetting::new(&[], message).within(Table::Webhook(index))
+            })?;
+        }
+        Ok(())
     }
+}
 
-    fn check_webhooks(&self) -> Result<(), String> {
-        if self.webhooks.len() > WEBHOOKS_MAX {
+impl WebhookConfig {
+    fn check(&self, earlier: &[Self]) -> Result<(), String> {
+        if earlier.len() >= WEBHOOKS_MAX {
             return Err(format!("a node has at most {WEBHOOKS_MAX} webhooks"));
         }
-        let mut names = BTreeSet::new();
-        for webhook in &self.webhooks {
-            let name = &webhook.name;
-            let bad = |c: char| c.is_whitespace() || c.is_control();
-            if name.is_empty() || name.len() > GROUP_NAME_BYTES_MAX || name.chars().any(bad) {
-                return Err(format!(
-                    "the name of a webhook must have 1 to {GROUP_NAME_BYTES_MAX} bytes and no spaces: {name:?}"
-                ));
-            }
-            let ours = name.starts_with("handler-")
-                || name.ends_with("_script")
-                || matches!(name.as_str(), "xcodis" | "codis");
-            if ours || !names.insert(name) {
-                return Err(format!(
-                    "the webhook \"{name}\" needs another name: hook names must be unique"
-                ));
-            }
-            check_url(webhook.url.expose_secret())
-                .map_err(|why| format!("the url of the webhook \"{name}\" {why}"))?;
-            if webhook.timeout.is_zero() || webhook.timeout > TIMEOUT_MAX {
-                return Err(format!(
-                    "timeout_ms of the webhook \"{name}\" must be more than 0 and at most an hour"
-                ));
-            }
-            if webhook.events.is_empty() {
-                return Err(format!(
-                    "the webhook \"{name}\" has no events, so it would never be called"
-                ));
-            }
+        let name = &self.name;
+        // The default name is taken from the URL, so the URL is checked first.
+        check_url(self.url.expose_secret()).map_err(|why| match name.as_str() {
+            "" => format!("the url of this webhook {why}"),
+            name => format!("the url of the webhook \"{name}\" {why}"),
+        })?;
+        let bad = |c: char| c.is_whitespace() || c.is_control();
+        if name.is_empty() || name.len() > GROUP_NAME_BYTES_MAX || name.chars().any(bad) {
+            return Err(format!(
+                "the name of a webhook must have 1 to {GROUP_NAME_BYTES_MAX} bytes and no spaces: {name:?}"
+            ));
+        }
+        let ours = name.starts_with("handler-")
+            || name.ends_with("_script")
+            || matches!(name.as_str(), "xcodis" | "codis");
+        if ours || earlier.iter().any(|other| other.name == *name) {
+            return Err(format!(
+                "the webhook \"{name}\" needs another name: hook names must be unique"
+            ));
+        }
+        if self.timeout.is_zero() || self.timeout > TIMEOUT_MAX {
+            return Err(format!(
+                "timeout_ms of the webhook \"{name}\" must be more than 0 and at most an hour"
+            ));
+        }
+        if self.events.is_empty() {
+            return Err(format!(
+                "the webhook \"{name}\" has no events, so it would never be called"
+            ));
         }
         Ok(())
     }
@@ -205,6 +212,9 @@ impl Config {
 
 /// Checks a URL. The error does not repeat it.
 fn check_url(url: &str) -> Result<(), String> {
+    if url.is_empty() {
+        return Err("is missing".to_owned());
+    }
     let url: hyper::Uri = url.parse().map_err(|_| "is not a valid URL".to_owned())?;
     match url.scheme_str() {
         Some("http" | "https") => {}

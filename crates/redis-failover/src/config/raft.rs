@@ -62,22 +62,22 @@ impl RaftConfig {
     }
 
     /// `may_be_reached`: other hosts may reach the address, because the nodes have a secret or need none.
-    pub(super) fn check(&self, may_be_reached: bool) -> Result<(), InvalidSetting> {
+    pub(super) fn check(&self, allows_remote_addr: bool) -> Result<(), InvalidSetting> {
         let Some(addr) = &self.addr else {
-            return Err(problem(
+            return Err(InvalidSetting::new(
                 &["raft_addr", "broker"],
                 "the broker \"raft\" needs raft_addr, the address of this node for the others",
             ));
         };
         if self.data_dir.is_none() {
-            return Err(problem(
+            return Err(InvalidSetting::new(
                 &["raft_data_dir", "raft_addr", "broker"],
                 "the broker \"raft\" needs raft_data_dir, the directory for the persistent state of this \
                  node; there is no default, because a start from another directory would not find it",
             ));
         }
         if is_unspecified(addr) {
-            return Err(problem(
+            return Err(InvalidSetting::new(
                 &["raft_addr", "node_addr"],
                 format!(
                     "raft_addr is {addr}, but the other nodes cannot connect to that \
@@ -85,8 +85,8 @@ impl RaftConfig {
                 ),
             ));
         }
-        if !may_be_reached && !addr.is_loopback() {
-            return Err(problem(
+        if !allows_remote_addr && !addr.is_loopback() {
+            return Err(InvalidSetting::new(
                 &["raft_addr", "node_addr"],
                 format!(
                     "raft_addr is {addr}, which others may reach: any of them could join the \
@@ -100,7 +100,7 @@ impl RaftConfig {
     }
 
     fn check_cluster(&self) -> Result<(), InvalidSetting> {
-        let refuse = |why| Err(problem(&["raft_cluster"], why));
+        let refuse = |why| Err(InvalidSetting::new(&["raft_cluster"], why));
         let mut seen = BTreeSet::new();
         for member in &self.cluster {
             if !seen.insert(member) {
@@ -124,7 +124,7 @@ impl RaftConfig {
         let (heartbeat, min, max) =
             (ms(self.heartbeat), ms(self.election_min), ms(self.election_max));
         if !(HEARTBEAT_MIN..=HEARTBEAT_MAX).contains(&self.heartbeat) {
-            return Err(problem(
+            return Err(InvalidSetting::new(
                 &["raft_heartbeat_ms"],
                 format!(
                     "raft_heartbeat_ms is {heartbeat}, but must be between {} and {}",
@@ -134,7 +134,7 @@ impl RaftConfig {
             ));
         }
         if self.heartbeat * 2 > self.election_min {
-            return Err(problem(
+            return Err(InvalidSetting::new(
                 &["raft_election_min_ms", "raft_heartbeat_ms"],
                 format!(
                     "raft_election_min_ms ({min}) must be at least twice raft_heartbeat_ms \
@@ -143,7 +143,7 @@ impl RaftConfig {
             ));
         }
         if self.election_min >= self.election_max {
-            return Err(problem(
+            return Err(InvalidSetting::new(
                 &["raft_election_max_ms", "raft_election_min_ms"],
                 format!(
                     "raft_election_max_ms ({max}) must be more than raft_election_min_ms ({min}): \
@@ -152,17 +152,13 @@ impl RaftConfig {
             ));
         }
         if self.election_max > ELECTION_MAX {
-            return Err(problem(
+            return Err(InvalidSetting::new(
                 &["raft_election_max_ms"],
                 format!("raft_election_max_ms must be at most {}", ms(ELECTION_MAX)),
             ));
         }
         Ok(())
     }
-}
-
-fn problem(keys: &[&'static str], message: impl Into<String>) -> InvalidSetting {
-    InvalidSetting { group: None, keys: keys.to_vec(), message: message.into() }
 }
 
 pub(super) fn is_unspecified(addr: &Addr) -> bool {

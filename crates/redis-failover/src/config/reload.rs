@@ -52,7 +52,7 @@ impl Config {
             notes: _,
             journal,
         } = new;
-        let is_fixed = [
+        let restart_only = [
             ("addr", self.addr == addr),
             ("the certificate for clients", self.tls == tls),
             ("operate_tokens_file", self.operate_tokens_file == operate_tokens_file),
@@ -83,19 +83,23 @@ impl Config {
             ("reload_on_hup", self.reload_on_hup == reload_on_hup),
             ("journal_file", self.journal == journal),
         ];
-        let differs = is_fixed.into_iter().filter(|(_, is_same)| !is_same);
-        let mut kept: Vec<String> = differs.map(|(name, _)| name.to_owned()).collect();
+        let differs = restart_only.into_iter().filter(|(_, is_same)| !is_same);
+        let mut needs_restart: Vec<String> = differs.map(|(name, _)| name.to_owned()).collect();
         if !self.credentials.apply_reload(credentials) {
-            kept.push("the login of the servers".to_owned());
+            needs_restart.push("the login of the servers".to_owned());
         }
-        let mut groups: Vec<GroupConfig> =
-            groups.into_iter().map(|group| self.merged(group, is_registered, &mut kept)).collect();
+        // An empty list replaces nothing.
+        let replaces_all =
+            masters_state == SavedState::New && !(masters.is_empty() && groups.is_empty());
+        let mut groups: Vec<GroupConfig> = groups
+            .into_iter()
+            .map(|group| self.merged(group, is_registered, &mut needs_restart))
+            .collect();
         for old in std::mem::take(&mut self.groups) {
             // A group whose section was deleted or renamed stays registered, and still needs its rules and its login.
-            let stays = masters_state != SavedState::New
-                || groups.iter().any(|new| new.master == old.master);
+            let stays = !replaces_all || groups.iter().any(|new| new.master == old.master);
             if stays && is_registered(&old.name) && groups.iter().all(|new| new.name != old.name) {
-                kept.push(format!(
+                needs_restart.push(format!(
                     "the settings of the group {}, which is still monitored",
                     old.name
                 ));
@@ -109,7 +113,7 @@ impl Config {
         self.log = LogConfig { level: log.level, ..self.log };
         // Some rules depend on the times of the broker, which have not changed.
         self.derive_values();
-        kept
+        needs_restart
     }
 
     /// The new settings of a group, without those that need a restart.
@@ -117,12 +121,12 @@ impl Config {
         &self,
         mut new: GroupConfig,
         is_registered: &dyn Fn(&str) -> bool,
-        kept: &mut Vec<String>,
+        needs_restart: &mut Vec<String>,
     ) -> GroupConfig {
         let old = self.groups.iter().find(|old| old.name == new.name);
         let scripts = old.and_then(|old| old.scripts.clone());
         if new.scripts != scripts {
-            kept.push(format!("the scripts of the group {}", new.name));
+            needs_restart.push(format!("the scripts of the group {}", new.name));
             new.scripts = scripts;
         }
         if old.is_none() && !is_registered(&new.name) {
@@ -135,7 +139,7 @@ impl Config {
             (Some(_), None) | (None, Some(_)) => false,
         };
         if !is_taken {
-            kept.push(format!("the login of the group {}", new.name));
+            needs_restart.push(format!("the login of the group {}", new.name));
         }
         new.credentials = login;
         new
@@ -193,8 +197,8 @@ mod tests {
     /// Reloads `old` with `new`. Returns the settings that need a restart, and the resulting configuration.
     fn reload(old: &str, new: &str) -> (Vec<String>, Config) {
         let mut config = read(old);
-        let kept = config.apply_reload(read(new), &|_| false);
-        (kept, config)
+        let needs_restart = config.apply_reload(read(new), &|_| false);
+        (needs_restart, config)
     }
 
     #[test]
@@ -203,8 +207,8 @@ mod tests {
         let new = "redis_password = \"new\"\nmasters = [\"c:1\"]\nlog_level = \"debug\"\nquorum = 1\n\
                    [[group]]\nname = \"a\"\nmaster = \"a:1\"\nredis_password = \"y\"\nmax_down_time = 9\n\
                    [[group]]\nname = \"b\"\nmaster = \"b:1\"\nredis_user = \"u\"\n";
-        let (kept, config) = reload(old, new);
-        assert_eq!(kept, Vec::<String>::new());
+        let (needs_restart, config) = reload(old, new);
+        assert_eq!(needs_restart, Vec::<String>::new());
         assert_eq!((config.policy.quorum, config.log.level), (1, LogLevel::Debug));
         assert_eq!(config.policy_of("a").max_down_time.as_secs(), 9);
         assert_eq!(config.all_groups().count(), 3);
@@ -244,8 +248,8 @@ mod tests {
                 "the scripts of the group a",
             ),
         ] {
-            let (kept, mut config) = reload(old, new);
-            assert_eq!(kept, [name], "{new}");
+            let (needs_restart, mut config) = reload(old, new);
+            assert_eq!(needs_restart, [name], "{new}");
             assert_eq!(
                 config.apply_reload(read(new), &|_| false),
                 [name],

@@ -1,6 +1,6 @@
 //! Whether the settings for TLS fit together, and their files can be used.
 
-use super::{Config, Credentials, InvalidSetting, ListenAddr};
+use super::{Config, Credentials, InvalidSetting, ListenAddr, Table};
 use crate::tls::{Certificates, ListenTlsConfig, Tls};
 use crate::watched_files::FileFault;
 
@@ -10,20 +10,15 @@ impl Config {
         if self.tls == ListenTlsConfig::default() {
             return match self.listeners().find(|(_, addr)| addr.is_tls()) {
                 None => Ok(None),
-                Some((key, addr)) => Err(InvalidSetting {
-                    group: None,
-                    keys: vec![key],
-                    message: format!(
+                Some((key, addr)) => Err(InvalidSetting::new(
+                    &[key],
+                    format!(
                         "{key} is {addr}, but no certificate is configured: set tls_cert_file and tls_key_file"
                     ),
-                }),
+                )),
             };
         }
-        let problem = |fault: FileFault| InvalidSetting {
-            group: None,
-            keys: vec![fault.key],
-            message: fault.message,
-        };
+        let problem = |fault: FileFault| InvalidSetting::new(&[fault.key], fault.message);
         let has_tokens = self.operate_tokens_file.is_some() || self.read_tokens_file.is_some();
         Certificates::new(&self.tls, has_tokens).map(Some).map_err(problem)
     }
@@ -53,10 +48,9 @@ impl Config {
         let own = groups.filter_map(|(at, group)| Some((Some(at), group.credentials.as_ref()?)));
         for (group, Credentials { tls, .. }) in own.chain([(None, &self.credentials)]) {
             let Some(tls) = tls else { continue };
-            Tls::new(tls).map_err(|fault| InvalidSetting {
-                group,
-                keys: vec![fault.key, "redis_tls"],
-                message: fault.message,
+            Tls::new(tls).map_err(|fault| {
+                InvalidSetting::new(&[fault.key, "redis_tls"], fault.message)
+                    .within(group.map(Table::Group))
             })?;
         }
         Ok(())

@@ -95,8 +95,10 @@ impl Value {
     }
 
     pub(crate) fn addrs(&self) -> Result<Vec<Addr>, ValueError> {
-        let addrs = self.list(|text| split_addresses(text).map(parse_server).collect())?;
-        Ok(addrs.into_iter().flat_map(|addrs: Vec<Addr>| addrs).collect())
+        if let Ok(text) = self.text() {
+            return parse_servers(text);
+        }
+        Ok(self.list(parse_servers)?.concat())
     }
 
     /// Servers of a store, whose addresses are validated later.
@@ -216,7 +218,8 @@ impl Value {
     fn duration(&self, units_per_second: f64) -> Result<Duration, ValueError> {
         let number = self.number()?;
         Duration::try_from_secs_f64(number / units_per_second).map_err(|_| {
-            ValueError::new(format!("{number} is not a valid time: it must be at least 0"))
+            let why = if number > 0.0 { "it is too large" } else { "it must be at least 0" };
+            ValueError::new(format!("{number} is not a valid time: {why}"))
         })
     }
 
@@ -272,13 +275,21 @@ pub(super) fn store<T>(place: &mut T, value: Result<T, ValueError>) -> Result<()
 }
 
 /// The addresses of a list. People put commas, semicolons, spaces or lines between them, and no address has any of these.
-pub(crate) fn split_addresses(text: &str) -> impl Iterator<Item = &str> {
+fn split_addresses(text: &str) -> impl Iterator<Item = &str> {
     let separates = |letter: char| matches!(letter, ',' | ';') || letter.is_whitespace();
     text.split(separates).filter(|item| !item.is_empty())
 }
 
+/// The addresses of the servers in a list.
+pub(crate) fn parse_servers(text: &str) -> Result<Vec<Addr>, ValueError> {
+    // A password may contain a separator.
+    refuse_login(text)?;
+    split_addresses(text).map(parse_server).collect()
+}
+
 /// The address of a server, also as clients are given it: `redis://host:port/0`.
 pub(crate) fn parse_server(text: &str) -> Result<Addr, ValueError> {
+    refuse_login(text)?;
     let (scheme, rest) = text.trim().split_once("://").unwrap_or(("redis", text.trim()));
     match scheme.to_ascii_lowercase().as_str() {
         "redis" | "valkey" | "tcp" => {}
@@ -298,13 +309,18 @@ pub(crate) fn parse_server(text: &str) -> Result<Addr, ValueError> {
     parse_address(addr.map_or(rest, |(addr, _)| addr))
 }
 
-/// Refuses a URL with a login before it is repeated in a message.
-fn parse_address<T: FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, ValueError> {
-    if text.contains('@') {
+/// Refuses a URL or a connection string that may contain a password, before it is repeated in a message.
+fn refuse_login(text: &str) -> Result<(), ValueError> {
+    if text.contains(['@', '=']) {
         return Err(ValueError::new(
-            "an address must not contain a login: write host:port, and the login as redis_user and \
+            "an address must not contain a login or options: write host:port, and the login as redis_user and \
              redis_password",
         ));
     }
+    Ok(())
+}
+
+fn parse_address<T: FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, ValueError> {
+    refuse_login(text)?;
     text.parse().map_err(|error| ValueError::new(format!("{error}")))
 }

@@ -1,13 +1,61 @@
 //! Mistakes in the settings with which a node still starts.
 
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
 use secrecy::ExposeSecret as _;
 
 use super::{BrokerKind, Config};
 
+/// Linux reads no more of a script to find its interpreter.
+const FIRST_LINE_BYTES_MAX: u64 = 256;
+
 impl Config {
     /// One sentence for each mistake.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.unused_cluster_warning().into_iter().chain(self.port_warnings()).collect()
+        let of_cluster = self.unused_cluster_warning().into_iter().chain(self.name_warning());
+        let of_hooks = self.script_warnings().chain(self.webhook_warnings());
+        of_cluster.chain(self.port_warnings()).chain(of_hooks).collect()
+    }
+
+    /// With a store, a node without `node_addr` is named by its HTTP address, and each name stays a member.
+    fn name_warning(&self) -> Option<String> {
+        let has_store = matches!(self.broker, BrokerKind::Zk | BrokerKind::Etcd);
+        let addr = self.addr.as_ref().filter(|addr| addr.port() == 0 && addr.host().is_some())?;
+        (has_store && self.raft.addr.is_none()).then(|| {
+            format!(
+                "addr is {addr}, so this node joins under a new name at each start, and the old names count as dead members: \
+                 set node_addr"
+            )
+        })
+    }
+
+    fn script_warnings(&self) -> impl Iterator<Item = String> {
+        let own = self.groups.iter().filter_map(|group| group.scripts.as_ref());
+        let scripts: BTreeSet<_> = own.chain([&self.scripts]).flat_map(|all| all.paths()).collect();
+        scripts.into_iter().filter(|(_, path)| has_windows_line_ends(path)).map(|(key, path)| {
+            format!(
+                "{key} {} has Windows line ends, so it probably cannot be started: save it with LF",
+                path.display()
+            )
+        })
+    }
+
+    /// `[xcodis]` and `[codis]` have that word, and here it would be the name of a group.
+    fn webhook_warnings(&self) -> impl Iterator<Item = String> {
+        let is_mistake = self.group("all").is_none();
+        let wrong = self
+            .webhooks
+            .iter()
+            .filter(move |webhook| is_mistake && webhook.groups.contains("all"));
+        wrong.map(|webhook| {
+            format!(
+                "the webhook \"{}\" asks for a group with the name \"all\": leave out groups to get the events of all groups",
+                webhook.name
+            )
+        })
     }
 
     /// A warning if this node runs alone although it has settings for a cluster.
@@ -56,4 +104,12 @@ fn has_invalid_port(addr: &str) -> bool {
         return false;
     };
     authority.as_str() != authority.host() && authority.port_u16().unwrap_or(0) == 0
+}
+
+fn has_windows_line_ends(script: &Path) -> bool {
+    let mut start = Vec::new();
+    let read =
+        File::open(script).and_then(|file| file.take(FIRST_LINE_BYTES_MAX).read_to_end(&mut start));
+    let first_line = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    read.is_ok() && first_line.starts_with(b"#!") && first_line.ends_with(b"\r")
 }

@@ -14,7 +14,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::script::{ScriptEnd, ScriptHook};
-use super::webhook::WebhookVerdict;
 use super::{
     BeforeHandler, FailoverPlan, Hook, HookCall, Proxy, Target, Verdict, printable, sentinel,
 };
@@ -53,23 +52,19 @@ pub(super) async fn ask(
         let (hook, plan, note) = (Arc::clone(hook), plan.clone(), note.clone());
         let call = HookCall::of_plan(&plan, at);
         asking.spawn(async move {
-            let (veto, error) = match &hook.target {
+            let answer = match &hook.target {
                 // Handlers are asked above.
                 Target::Before(_) | Target::Handler(_) => return None,
                 Target::Script(script) => ask_script(script, &plan, &call.json(), deadline).await,
-                Target::Webhook(webhook) => match webhook.ask(&call, deadline).await {
-                    Ok(WebhookVerdict::Allow) => (None, None),
-                    Ok(WebhookVerdict::Veto(reason)) => (Some(reason), None),
-                    Err(why) => (None, Some(why)),
-                },
+                Target::Webhook(webhook) => webhook.ask(&call, deadline).await,
                 Target::Proxy { proxy, .. } => ask_proxy(proxy.as_ref(), &plan, deadline).await,
             };
-            if let Some(why) = &error {
+            if let Err(why) = &answer {
                 let name = &hook.name;
-                tracing::warn!(group = %plan.group, "{name} was ignored before the failover: {why}");
+                tracing::warn!(group = %plan.group, "the hook {name} was ignored before the failover: {why}");
             }
-            note(AskResult { index, error });
-            veto
+            note(AskResult { index, error: answer.as_ref().err().cloned() });
+            if let Ok(Verdict::Veto(reason)) = answer { Some(reason) } else { None }
         });
     }
     while let Some(answer) = asking.join_next().await {
@@ -114,38 +109,36 @@ async fn ask_handlers(
     None
 }
 
-/// The reason of a veto, or the reason why the answer was ignored.
+/// The error says why there is no verdict.
 async fn ask_proxy(
     proxy: &dyn Proxy,
     plan: &FailoverPlan,
     deadline: Instant,
-) -> (Option<String>, Option<String>) {
+) -> Result<Verdict, String> {
     let asking = AssertUnwindSafe(async { proxy.before_failover(plan).await });
     match timeout_at(deadline, asking.catch_unwind()).await {
-        Ok(Ok(Ok(Verdict::Allow))) => (None, None),
-        Ok(Ok(Ok(Verdict::Veto(reason)))) => (Some(reason), None),
-        Ok(Ok(Err(error))) => (None, Some(printable(&error.to_string()))),
-        Ok(Err(_)) => (None, Some("it panicked".to_owned())),
-        Err(_) => (None, Some("it did not answer in time".to_owned())),
+        Ok(Ok(answer)) => answer.map_err(|error| printable(&error.to_string())),
+        Ok(Err(_)) => Err("it panicked".to_owned()),
+        Err(_) => Err("it did not answer in time".to_owned()),
     }
 }
 
-/// The reason of a veto, or the reason why the answer was ignored.
+/// The error says why there is no verdict.
 async fn ask_script(
     script: &ScriptHook,
     plan: &FailoverPlan,
     event: &str,
     deadline: Instant,
-) -> (Option<String>, Option<String>) {
-    let Some(path) = script.path(Some(&plan.group)) else { return (None, None) };
+) -> Result<Verdict, String> {
+    let Some(path) = script.path(Some(&plan.group)) else { return Ok(Verdict::Allow) };
     let deadline = deadline.min(Instant::now() + script.limits.timeout);
     match script.run(path, &sentinel::before(plan), event, deadline).await {
-        ScriptEnd::Exited { code: 0, .. } => (None, None),
+        ScriptEnd::Exited { code: 0, .. } => Ok(Verdict::Allow),
         ScriptEnd::Exited { code, stderr } if stderr.is_empty() => {
-            (Some(format!("{} exited with {code} without a message", path.display())), None)
+            Ok(Verdict::Veto(format!("{} exited with {code} without a message", path.display())))
         }
-        ScriptEnd::Exited { stderr, .. } => (Some(stderr), None),
-        ScriptEnd::Killed { why } => (None, Some(why)),
-        ScriptEnd::NotStarted(error) => (None, Some(format!("it cannot be started: {error}"))),
+        ScriptEnd::Exited { stderr, .. } => Ok(Verdict::Veto(stderr)),
+        ScriptEnd::Killed { why } => Err(why),
+        ScriptEnd::NotStarted(error) => Err(format!("it cannot be started: {error}")),
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use failover_core::node::GroupName;
 use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, copy, sink};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -91,6 +91,7 @@ impl ScriptHook {
         match timeout_at(deadline, running.wait()).await {
             Ok(Ok(status)) => {
                 let stderr = running.stderr_text().await;
+                running.discard_stderr(self.limits.timeout);
                 script_end(status, stderr)
             }
             Ok(Err(error)) => ScriptEnd::Killed { why: format!("waiting for it failed: {error}") },
@@ -102,7 +103,8 @@ impl ScriptHook {
     }
 
     fn command(&self, path: &Path, args: &[String], event: &str) -> Command {
-        let mut command = Command::new(path);
+        // A relative path would be looked up in `PATH`, or in the script's own working directory.
+        let mut command = Command::new(std::path::absolute(path).as_deref().unwrap_or(path));
         command.args(args).env_clear().env(EVENT_VARIABLE, event);
         if let Some(dir) = &self.limits.dir {
             command.current_dir(dir);
@@ -166,8 +168,17 @@ impl RunningScript {
     /// Its standard error in one line.
     async fn stderr_text(&mut self) -> String {
         let rest = async { while read(self.stderr.as_mut(), &mut self.stderr_bytes).await {} };
-        let _ = timeout(STDERR_END_LIMIT, rest).await;
+        if timeout(STDERR_END_LIMIT, rest).await.is_ok() {
+            self.stderr = None;
+        }
         printable(&String::from_utf8_lossy(&self.stderr_bytes))
+    }
+
+    /// Keeps reading what a child in the background writes. A closed pipe would kill it.
+    fn discard_stderr(&mut self, limit: Duration) {
+        if let Some(mut stderr) = self.stderr.take() {
+            tokio::spawn(timeout(limit, async move { copy(&mut stderr, &mut sink()).await }));
+        }
     }
 
     async fn kill(&mut self) {
@@ -189,14 +200,14 @@ impl Drop for RunningScript {
 }
 
 /// Reads a part. Returns whether there may be more.
-async fn read(stderr: Option<&mut ChildStderr>, said: &mut Vec<u8>) -> bool {
+async fn read(stderr: Option<&mut ChildStderr>, kept: &mut Vec<u8>) -> bool {
     let Some(stderr) = stderr else { return false };
     let mut bytes = [0; 1024];
     match stderr.read(&mut bytes).await {
         Ok(0) | Err(_) => false,
         Ok(count) => {
-            let room = STDERR_BYTES_MAX.saturating_sub(said.len());
-            said.extend(bytes.iter().take(count.min(room)));
+            let room = STDERR_BYTES_MAX.saturating_sub(kept.len());
+            kept.extend(bytes.iter().take(count.min(room)));
             true
         }
     }
@@ -302,6 +313,14 @@ mod tests {
         let running = timeout(Duration::from_secs(5), run(body, ScriptLimits::default()));
         let (end, _) = running.await.expect("the child is not waited for");
         assert_eq!(exited(end), (0, "done".to_owned()));
+    }
+
+    #[test]
+    fn a_relative_path_means_the_file_that_was_checked_at_the_start() {
+        let limits = ScriptLimits { dir: Some("/elsewhere".into()), ..ScriptLimits::default() };
+        let command = script(limits).command(Path::new("veto.sh"), &[], "{}");
+        let checked = std::env::current_dir().expect("there is one").join("veto.sh");
+        assert_eq!(command.as_std().get_program(), checked);
     }
 
     #[tokio::test]

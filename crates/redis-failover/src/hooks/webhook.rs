@@ -20,7 +20,7 @@ use serde::Deserialize;
 use sha2::Sha256;
 use tokio::time::{Instant, timeout_at};
 
-use super::HookCall;
+use super::{HookCall, Verdict};
 use crate::config::WebhookConfig;
 
 /// Maximum number of bytes that are read of an answer with a veto.
@@ -48,12 +48,6 @@ pub(super) struct Webhook {
     secret: Option<SecretString>,
     timeout: std::time::Duration,
     client: Client<Connector, Full<Bytes>>,
-}
-
-/// The answer to the question before a failover.
-pub(super) enum WebhookVerdict {
-    Allow,
-    Veto(String),
 }
 
 impl Webhook {
@@ -100,19 +94,18 @@ impl Webhook {
     ///
     /// # Errors
     /// Why there is no answer, as a sentence.
-    pub(super) async fn ask(
-        &self,
-        call: &HookCall,
-        deadline: Instant,
-    ) -> Result<WebhookVerdict, String> {
-        let deadline = deadline.min(Instant::now() + self.timeout);
-        let answer =
-            timeout_at(deadline, self.post(call, 1)).await.map_err(|_| self.timeout_message())?;
-        match answer? {
-            (status, _) if status.is_success() => Ok(WebhookVerdict::Allow),
+    pub(super) async fn ask(&self, call: &HookCall, deadline: Instant) -> Result<Verdict, String> {
+        let own_deadline = Instant::now() + self.timeout;
+        let too_late = |_| match own_deadline <= deadline {
+            true => self.timeout_message(),
+            false => "it did not answer in time (before_failover_timeout_ms)".to_owned(),
+        };
+        let deadline = deadline.min(own_deadline);
+        match timeout_at(deadline, self.post(call, 1)).await.map_err(too_late)?? {
+            (status, _) if status.is_success() => Ok(Verdict::Allow),
             (VETO, body) => {
-                let body = timeout_at(deadline, body).await.map_err(|_| self.timeout_message())?;
-                Ok(WebhookVerdict::Veto(reason(&body)))
+                let body = timeout_at(deadline, body).await.map_err(too_late)?;
+                Ok(Verdict::Veto(reason(&body)))
             }
             (status, _) => Err(format!("it answered with HTTP status {}", status.as_u16())),
         }

@@ -1,7 +1,9 @@
 //! Reads request input: the body, within its limits, and fields in a query or a form.
 
 use axum::body::{Body, HttpBody};
-use axum::http::{HeaderMap, header};
+use axum::extract::Request;
+use axum::http::{HeaderMap, Response, header};
+use axum::middleware::Next;
 use failover_core::time::Time;
 use http_body_util::BodyExt;
 use serde::de::{DeserializeOwned, Error as _};
@@ -13,6 +15,28 @@ use super::reply::{ErrorCode, Problem};
 use super::{BODY_BYTES_DISCARDED_MAX, BODY_BYTES_MAX, Limits};
 
 const FORM: &str = "application/x-www-form-urlencoded";
+
+/// Fields that limit a change. If one were ignored, more would happen than was asked for.
+const LIMITING_FIELDS: [&str; 7] =
+    ["dry_run", "to", "group", "until_at", "expires_at", "paused", "replaces"];
+
+/// Refuses a change whose query has such a field, in any spelling. No change reads its query.
+pub(super) async fn refuse_fields_in_query(
+    request: Request,
+    next: Next,
+) -> Result<Response<Body>, Problem> {
+    let query = request.uri().query().filter(|_| !request.method().is_safe());
+    let letters = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
+    for (key, _) in form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
+        if let Some(field) = LIMITING_FIELDS.iter().find(|field| letters(field) == letters(&key)) {
+            return Err(Problem::bad_request(format!(
+                "{field} has no effect in the query: the group belongs in the path, and all other fields in a JSON body; \
+                 nothing was changed"
+            )));
+        }
+    }
+    Ok(next.run(request).await)
+}
 
 /// The whole body.
 pub(super) async fn read(body: Body, limits: &Limits) -> Result<Vec<u8>, Problem> {

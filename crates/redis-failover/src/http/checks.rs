@@ -80,13 +80,13 @@ fn addr(which: Result<Path<String>, PathRejection>) -> Result<Addr, Problem> {
 fn answer(
     context: &ApiState,
     addr: &Addr,
-    against: impl FnOnce(&GroupView) -> Option<String>,
+    why_not: impl FnOnce(&GroupView) -> Option<String>,
 ) -> Response<Body> {
     let groups = context.published.groups();
-    let has = |group: &GroupView| group.instances.iter().any(|instance| instance.addr == *addr);
+    let has = |group: &GroupView| group.has_instance(addr);
     let group = groups.iter().find(|group| has(group));
     let why = match group {
-        Some(group) => against(group),
+        Some(group) => why_not(group),
         None => Some("no group has this server".to_owned()),
     };
     let role = match group {
@@ -109,9 +109,9 @@ pub(super) struct NodeState {
 
 /// Whether the program works. If it does, a restart would not help, whatever the state of the cluster is.
 pub(super) async fn live(State(context): State<ApiState>) -> Response<Body> {
-    let stands = context.published.since_last_round() >= LOOP_STALL_MAX;
+    let is_stalled = context.published.since_last_round() >= LOOP_STALL_MAX;
     answer_for_node(
-        stands.then_some("the decision loop of this node has not run for several seconds"),
+        is_stalled.then_some("the decision loop of this node has not run for several seconds"),
     )
 }
 

@@ -14,13 +14,12 @@ use failover_core::addr::Addr;
 use failover_core::event::{self, GroupSpec};
 use failover_core::group::Diagnosis;
 use failover_core::node::GroupName;
-use failover_core::view::GroupView;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::reply::{ErrorCode, Problem};
 use super::{ApiState, body};
-use crate::config::{parse_server, split_addresses};
+use crate::config::parse_servers;
 
 const FIELD: &str = "masters";
 /// If there are more new groups than this, they are not examined before the answer.
@@ -49,7 +48,7 @@ pub(super) async fn add(
     let specs = specs(&items(&context, request).await?)?;
     check_new_masters(&context, &specs).await?;
     let known = context.published.groups();
-    let is_new = |spec: &&GroupSpec| known.iter().all(|group| !has_instance(group, &spec.master));
+    let is_new = |spec: &&GroupSpec| known.iter().all(|group| !group.has_instance(&spec.master));
     let new: Vec<Addr> = specs.iter().filter(is_new).map(|spec| spec.master.clone()).collect();
     context.ask(event::Request::Add(specs)).await?;
     if new.len() > EXAMINED_MAX {
@@ -66,7 +65,7 @@ async fn examine(context: &ApiState, master: &Addr) -> String {
     let heard = timeout(FIRST_PROBE_TIMEOUT, async {
         loop {
             let groups = context.published.groups();
-            let group = groups.into_iter().find(|group| has_instance(group, master));
+            let group = groups.into_iter().find(|group| group.has_instance(master));
             if let Some(group) = group
                 && group.diagnosis.name != Diagnosis::NotYetSeen.name()
             {
@@ -78,10 +77,6 @@ async fn examine(context: &ApiState, master: &Addr) -> String {
     let Ok(group) = heard.await else { return String::new() };
     let errors = context.rounds.examine(&group).await;
     errors.iter().map(|error| format!("{}: {error}\n", group.name)).collect()
-}
-
-fn has_instance(group: &GroupView, addr: &Addr) -> bool {
-    group.instances.iter().any(|instance| instance.addr == *addr)
 }
 
 pub(super) async fn replace(
@@ -114,7 +109,7 @@ pub(super) async fn check_new_masters(
     specs: &[GroupSpec],
 ) -> Result<(), Problem> {
     let groups = context.published.groups();
-    let is_known = |addr: &Addr| groups.iter().any(|group| has_instance(group, addr));
+    let is_known = |addr: &Addr| groups.iter().any(|group| group.has_instance(addr));
     let masters = specs.iter().map(|spec| &spec.master).filter(|addr| !is_known(addr));
     match context.doctor.why_unsupported(masters).await {
         Some(why) => Err(Problem::new(ErrorCode::Refused, format!("{why}; nothing was changed"))),
@@ -154,13 +149,8 @@ async fn items(context: &ApiState, request: Request) -> Result<Vec<String>, Prob
 }
 
 fn specs(items: &[String]) -> Result<Vec<GroupSpec>, Problem> {
-    items
-        .iter()
-        .flat_map(|item| split_addresses(item))
-        .map(|item| {
-            let master = parse_server(item)
-                .map_err(|error| Problem::bad_request(format!("{error}; nothing was changed")))?;
-            Ok(GroupSpec { name: None, master, replicas: Vec::new() })
-        })
-        .collect()
+    let masters = parse_servers(&items.join(","))
+        .map_err(|error| Problem::bad_request(format!("{error}; nothing was changed")))?;
+    let spec = |master| GroupSpec { name: None, master, replicas: Vec::new() };
+    Ok(masters.into_iter().map(spec).collect())
 }

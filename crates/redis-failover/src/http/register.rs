@@ -7,7 +7,6 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::http::Response;
-#[cfg(test)]
 use failover_core::addr::Addr;
 use failover_core::event::{self, GroupSpec};
 use failover_core::node::GroupName;
@@ -19,7 +18,7 @@ use super::masters::check_new_masters;
 use super::operate::check_reason;
 use super::reply::{ErrorCode, Problem};
 use super::{ApiState, body};
-use crate::config::{parse_server, split_addresses};
+use crate::config::{parse_server, parse_servers};
 
 /// Maximum time until this node shows a committed change.
 const SHOWN_WITHIN: Duration = Duration::from_secs(2);
@@ -53,10 +52,8 @@ pub(super) async fn add(
     let NewGroup { master, replicas, paused, reason } =
         body::required(request.into_body(), &context.limits).await?;
     check_reason(reason.as_deref())?;
-    let server = |text: &str| parse_server(text).map_err(|fault| refuse(fault.to_string()));
-    let master = server(&master)?;
-    let replicas = replicas.iter().flat_map(|text| split_addresses(text)).map(server);
-    let replicas = replicas.collect::<Result<Vec<_>, Problem>>()?;
+    let master = parse_server(&master).map_err(|fault| refuse(fault.to_string()))?;
+    let replicas = parse_servers(&replicas.join(",")).map_err(|fault| refuse(fault.to_string()))?;
     let groups = vec![GroupSpec { name: Some(name.clone()), master: master.clone(), replicas }];
     check_new_masters(&context, &groups).await?;
     context
@@ -73,12 +70,17 @@ pub(super) async fn add(
             sleep(SHOWN_POLL).await;
         }
     });
-    match published.await {
-        Ok(()) => reply_with_group(&context, &name),
-        // An address that is known already adds nothing.
-        Err(_) => Err(Problem::new(
+    // An address that is known already adds nothing.
+    if published.await.is_err() || is_of_another_group(&context, &name, &master) {
+        return Err(Problem::new(
             ErrorCode::Refused,
             format!("{master} belongs to a group with another name: see GET /v1/groups"),
-        )),
+        ));
     }
+    reply_with_group(&context, &name)
+}
+
+fn is_of_another_group(context: &ApiState, name: &GroupName, addr: &Addr) -> bool {
+    let is_own = context.published.named(name.as_str()).is_some_and(|own| own.has_instance(addr));
+    !is_own && context.published.groups().iter().any(|group| group.has_instance(addr))
 }

@@ -97,12 +97,12 @@ pub(super) async fn monitor(context: &SentinelState, args: &[Bytes]) -> ClientRe
                 return set_quorum(context, &name, quorum).await;
             }
             // It is too late, or the master was changed by somebody else in between, as codis does: start again.
-            if let Err(refusal) = ask(context, Request::Remove(vec![name.to_string()])).await {
+            if let Err(refusal) = remove_now(context, &name).await {
                 return refusal;
             }
-            context.removals.unhide(&name);
         }
-        Some(group) if has_instance(&group, &master) => {
+        // A playbook still has the first master after a failover.
+        Some(group) if group.has_instance(&master) => {
             return set_quorum(context, &name, quorum).await;
         }
         Some(_) => return ClientReply::error("ERR Duplicate master name."),
@@ -111,6 +111,14 @@ pub(super) async fn monitor(context: &SentinelState, args: &[Bytes]) -> ClientRe
     if master.socket().is_none() && context.resolver.resolve(&master).await.is_err() {
         context.resolver.forget(&master);
         return invalid();
+    }
+    // A group is renamed by removing it and adding its master again.
+    let is_renamed =
+        |old: &Arc<GroupView>| old.has_instance(&master) && context.removals.is_hidden(&old.name);
+    if let Some(old) = context.published.groups().into_iter().find(is_renamed)
+        && let Err(refusal) = remove_now(context, &old.name).await
+    {
+        return refusal;
     }
     let spec = GroupSpec { name: Some(name.clone()), master: master.clone(), replicas: Vec::new() };
     match ask(context, Request::Add(vec![spec])).await {
@@ -123,6 +131,13 @@ pub(super) async fn monitor(context: &SentinelState, args: &[Bytes]) -> ClientRe
     }
 }
 
+/// Removes a hidden group from the record before its time.
+async fn remove_now(context: &SentinelState, name: &GroupName) -> Result<(), ClientReply> {
+    ask(context, Request::Remove(vec![name.to_string()])).await?;
+    context.removals.unhide(name);
+    Ok(())
+}
+
 /// Sets the quorum of a group that was added. The group is accepted even if this cluster cannot have that quorum.
 async fn set_quorum(context: &SentinelState, name: &GroupName, quorum: u64) -> ClientReply {
     if let Err(ClientReply::Error(why)) =
@@ -131,11 +146,6 @@ async fn set_quorum(context: &SentinelState, name: &GroupName, quorum: u64) -> C
         tracing::warn!(group = %name, "SENTINEL MONITOR asked for the quorum {quorum}, which is not used: {why}");
     }
     ClientReply::ok()
-}
-
-/// Whether the address belongs to the group. A playbook still has the first master after a failover.
-fn has_instance(group: &GroupView, addr: &Addr) -> bool {
-    group.instances.iter().any(|instance| instance.addr == *addr)
 }
 
 /// `REMOVE name`. It can be repeated, and undone by `MONITOR` within 5 s; see `removals`.

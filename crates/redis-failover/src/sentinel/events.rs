@@ -44,10 +44,10 @@ pub(super) async fn broadcast_events(
     published: Arc<Published>,
     events: broadcast::Sender<Arc<ChannelEvent>>,
 ) {
-    let mut teller = EventTranslator::default();
-    teller.catch_up(&feed.groups());
+    let mut translator = EventTranslator::default();
+    translator.catch_up(&feed.groups());
     // The state at the start is not an event.
-    teller.pending.clear();
+    translator.pending.clear();
     let mut held: BTreeMap<GroupName, HeldEvents> = BTreeMap::new();
     let send = |told: Vec<ChannelEvent>| {
         for event in told {
@@ -62,20 +62,20 @@ pub(super) async fn broadcast_events(
             news = feed.next() => match news {
                 None => return,
                 Some(FeedItem::Missed) => {
-                    teller.catch_up(&feed.groups());
+                    translator.catch_up(&feed.groups());
                     held.into_values().for_each(|held| send(held.events));
                     held = BTreeMap::new();
-                    send(std::mem::take(&mut teller.pending));
+                    send(std::mem::take(&mut translator.pending));
                 }
                 Some(FeedItem::Notice(notice)) => {
                     let (name, what) = (&notice.group, &notice.what);
                     let group = feed.group(name.as_str());
-                    teller.translate(name, what, group.as_deref(), published.leader().as_ref());
-                    if teller.is_master_down(name, what) {
+                    translator.translate(name, what, group.as_deref(), published.leader().as_ref());
+                    if translator.is_master_down(name, what) {
                         let until = Instant::now() + HELD_MAX;
                         held.entry(name.clone()).or_insert(HeldEvents { until, events: Vec::new() });
                     }
-                    let told = std::mem::take(&mut teller.pending);
+                    let told = std::mem::take(&mut translator.pending);
                     match held.get_mut(name) {
                         Some(held) => held.events.extend(told),
                         None => send(told),
@@ -246,8 +246,7 @@ impl EventTranslator {
             }
             // The replica may have been forgotten.
             What::ReplicaEvent { addr } => {
-                let is_known =
-                    |group: &GroupView| group.instances.iter().any(|one| one.addr == *addr);
+                let is_known = |group: &GroupView| group.has_instance(addr);
                 if !group.is_some_and(is_known) {
                     known.others.remove(addr);
                     known.down.remove(addr);

@@ -65,18 +65,18 @@ impl ClientReply {
 
     /// Appends the encoded reply.
     pub(super) fn write(&self, proto: Proto, out: &mut BytesMut) {
-        let is_new = proto == Proto::Resp3;
+        let is_resp3 = proto == Proto::Resp3;
         match self {
             Self::Simple(text) => put_line(out, b'+', text),
             Self::Error(text) => put_line(out, b'-', text),
             Self::Integer(number) => put_number(out, b':', number),
             Self::Bulk(bytes) => put_bulk(out, bytes),
-            Self::Null | Self::NullArray if is_new => out.put_slice(b"_\r\n"),
+            Self::Null | Self::NullArray if is_resp3 => out.put_slice(b"_\r\n"),
             Self::Null => out.put_slice(b"$-1\r\n"),
             Self::NullArray => out.put_slice(b"*-1\r\n"),
             Self::Array(items) => put_items(out, b'*', items, proto),
-            Self::Set(items) => put_items(out, if is_new { b'~' } else { b'*' }, items, proto),
-            Self::Push(items) => put_items(out, if is_new { b'>' } else { b'*' }, items, proto),
+            Self::Set(items) => put_items(out, if is_resp3 { b'~' } else { b'*' }, items, proto),
+            Self::Push(items) => put_items(out, if is_resp3 { b'>' } else { b'*' }, items, proto),
             Self::Map(pairs) => {
                 put_map_head(out, pairs.len(), proto);
                 for (name, value) in pairs {
@@ -84,7 +84,7 @@ impl ClientReply {
                     value.write(proto, out);
                 }
             }
-            Self::Verbatim(text) if is_new => {
+            Self::Verbatim(text) if is_resp3 => {
                 put_number(out, b'=', text.len() + 4);
                 out.put_slice(b"txt:");
                 out.put_slice(text.as_bytes());

@@ -354,3 +354,16 @@ fn groups_that_need_more_descriptors_than_there_are_are_refused_in_words() {
         "the configured groups were refused: 97 new groups would need connections to 194 instances";
     assert!(ended.stderr.contains(words), "{}", ended.stderr);
 }
+
+#[test]
+fn a_group_is_not_confirmed_with_the_master_of_another() {
+    let (one, two) = (Group::start(ServerKind::Redis, 0), Group::start(ServerKind::Redis, 0));
+    let daemon = Daemon::start(&[]);
+    for (name, group, status) in
+        [("one", &one, 200), ("two", &two, 200), ("one", &two, 409), ("one", &one, 200)]
+    {
+        let body = format!(r#"{{"master":"{}"}}"#, group.master.addr());
+        let answer = daemon.put(&format!("/v1/groups/{name}"), &body);
+        assert_eq!(answer.status, status, "{name} {body}: {}", answer.body);
+    }
+}

@@ -6,6 +6,7 @@ use crate::common;
 use std::fs;
 
 use common::{Daemon, Group, PATIENCE, ServerKind, temporary_dir, wait_until};
+use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -76,7 +77,7 @@ fn a_group_that_stays_registered_keeps_its_rules() {
     let named = |name| section(name, &group.master.addr()) + "max_down_time = 7\n";
     let node = Configured::start(&named("one"), &[]);
     node.program.wait_until_healthy("one", &group.addrs());
-    for text in [named("renamed"), String::new()] {
+    for text in [named("renamed"), String::new(), "masters_state = \"new\"".to_owned()] {
         node.write(&text);
         let answer = node.program.post("/v1/reload", "");
         let kept = json!(["the settings of the group one, which is still monitored"]);
@@ -192,4 +193,17 @@ fn sighup_reloads_the_settings_with_reload_on_hup() {
     node.program.process().signal(Signal::HUP);
     node.program.wait_for_log("and stay as they were: ", PATIENCE);
     assert_eq!(node.program.stop().code(), Some(0));
+}
+
+#[test]
+fn settings_that_came_from_a_pipe_are_not_replaced_by_the_defaults() {
+    let dir = temporary_dir();
+    let path = dir.path().join("pipe");
+    mkfifoat(CWD, &path, Mode::RWXU).expect("the directory is ours");
+    let config = format!("-config={}", path.display());
+    let writer = std::thread::spawn(move || fs::write(path, "max_down_time = 7\n"));
+    let program = Daemon::start(&[&config]);
+    writer.join().expect("it does not panic").expect("the program has read it");
+    let answer = program.post("/v1/reload", "");
+    assert!(answer.status >= 400 && answer.body.contains("it is a pipe"), "{}", answer.body);
 }

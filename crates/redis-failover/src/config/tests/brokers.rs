@@ -83,6 +83,13 @@ fn a_single_node_warns_of_settings_for_a_cluster() {
 }
 
 #[test]
+fn a_name_that_changes_at_each_start_is_warned_of() {
+    let changing = ["-etcd_addr=http://a", "-addr=127.0.0.1:0"];
+    assert!(flags(&changing).warnings().concat().contains("set node_addr"));
+    assert_eq!(flags(&[&changing[..], &["-node_addr=127.0.0.1:1"]].concat()).warnings(), [""; 0]);
+}
+
+#[test]
 fn an_invalid_port_is_warned_of() {
     let invalid =
         |what: &str| [format!("{what} has an invalid port: write a number from 1 to 65535")];

@@ -213,6 +213,9 @@ fn lists_and_words_are_understood_as_people_write_them() {
         ("rediss://a:1", "asks for TLS"),
         ("http://a:1", "http:// is not an address of a server"),
         ("redis://:pw@a:1", "an address must not contain a login"),
+        ("redis://:p,w;@a:1", "an address must not contain a login"),
+        ("redis://a:1/0?password=pw", "an address must not contain a login"),
+        ("a:1,password=pw", "an address must not contain a login"),
         ("a:1/x", "is not an address"),
     ] {
         let error = flags_error(&[&format!("-masters={address}")]);

@@ -153,7 +153,7 @@ fn webhooks_have_their_own_tables_and_hide_their_secrets() {
     let wrong = |lines: &str| file_error(&format!("[[webhook]]\n{lines}"));
     assert!(wrong("url = 'ftp://x'").contains("must begin with http://"));
     assert!(wrong("url = 'http://u:p4ss@x'").contains("contains a login"));
-    assert!(wrong("name = 'x'").contains("is not a valid URL"));
+    assert!(wrong("name = 'x'").contains("is missing"));
     assert!(wrong("url = 'http://x'\nevents = []").contains("has no events"));
     assert!(wrong("url = 'http://x'\nevents = ['odown']").contains("there is no event \"odown\""));
     assert!(wrong("url = 'http://x'\ncolour = 'red'").contains("unknown key \"colour\""));
@@ -231,4 +231,36 @@ fn fronts_have_tables_of_their_own() {
         ..file_ok("[[front]]\nlisten = '127.0.0.2:26379'\ngroup = 'shop'")
     };
     assert!(config.validate().expect_err("in use").to_string().contains("another listener"));
+}
+
+#[test]
+fn a_mistake_in_a_later_webhook_or_front_is_reported_at_its_table() {
+    let webhook = "[[webhook]]\nurl = 'http://pager'\n[[webhook]]\n";
+    let front = "[[front]]\nlisten = ':1'\ngroup = 'a'\n[[front]]\nlisten = ':1'\ngroup = 'b'";
+    for (text, expected) in [
+        (webhook.to_owned(), "f.toml:3:1: the url of this webhook is missing"),
+        (format!("{webhook}url = 'pager.example/x'"), "f.toml:3:1: the url of this webhook is not"),
+        (front.to_owned(), "f.toml:4:1: the front at"),
+    ] {
+        let error = file_error(&text);
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn hooks_that_would_do_nothing_are_warned_of() {
+    let webhook = "[[webhook]]\nurl = 'http://pager'\ngroups = 'all'\n";
+    assert!(file_ok(webhook).warnings().concat().contains("leave out groups"));
+    let named = format!("{webhook}[[group]]\nname = 'all'\nmaster = 'a:1'");
+    assert_eq!(file_ok(&named).warnings(), [""; 0]);
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("veto.sh");
+    for (text, is_warned) in [("#!/bin/sh\r\nexit 1\r\n", true), ("#!/bin/sh\necho '\r\n'", false)]
+    {
+        std::fs::write(&path, text).expect("the directory is ours");
+        let mut config = Config::default();
+        config.scripts.before_failover = Some(path.clone());
+        assert_eq!(config.warnings().concat().contains("Windows line ends"), is_warned, "{text:?}");
+    }
 }

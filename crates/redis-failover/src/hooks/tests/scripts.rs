@@ -158,3 +158,13 @@ async fn a_script_that_could_not_be_started_is_tried_again() {
     drop(being_written);
     node.wait_for(|hook| hook.delivered == 1).await;
 }
+
+#[tokio::test]
+async fn a_child_in_the_background_may_write_to_standard_error_after_the_script_has_ended() {
+    let body = format!("({SLOW}; echo late >&2; echo survived >>\"$0.runs\") &");
+    let node = Node::with(&[(ScriptKind::Notification, &body)]);
+    node.notify(1);
+    node.wait_for(|hook| hook.delivered == 1).await;
+    node.go();
+    node.wait_for(|_| node.runs(ScriptKind::Notification).len() == 2).await;
+}

@@ -179,6 +179,24 @@ async fn a_whole_number_may_have_a_decimal_point() {
 }
 
 #[tokio::test]
+async fn a_field_in_the_query_does_not_cause_a_larger_change_than_was_asked_for() {
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
+    for uri in [
+        "/v1/groups/cache/switchover?dry_run=true",
+        "/v1/groups/cache/switchover?to=127.0.0.1:2",
+        "/v1/groups/cache/failover?dryRun",
+        "/v1/groups/cache/pause?until_at=2099-01-01T00:00:00Z",
+        "/v1/pause?group=cache",
+        "/v1/resume?group=cache",
+    ] {
+        let message = rig.send("POST", uri, None, "").await.error(400, "bad_request");
+        assert!(message.contains("has no effect in the query"), "{uri}: {message}");
+    }
+    assert_eq!(rig.asked(), []);
+    assert_eq!(rig.send("POST", "/v1/resume?_=1", None, "").await.status, StatusCode::OK);
+}
+
+#[tokio::test]
 async fn each_refusal_code_has_its_http_status() {
     for (code, status, name) in [
         (RefusalCode::UnknownGroup, 404, "unknown_group"),

@@ -64,3 +64,17 @@ fn a_client_that_asks_too_much_is_refused_and_the_node_goes_on() {
     }
     assert_eq!(Talk::to(&addr).ask("PING"), Said::Line("+PONG".to_owned()));
 }
+
+#[test]
+fn a_group_is_renamed_by_removing_it_and_monitoring_its_master_again() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (daemon, addr) = node(&group);
+    let mut talk = Talk::to(&addr);
+    for (old, new) in [("cache", "a"), ("a", "b"), ("b", "cache")] {
+        assert_eq!(talk.ask(&format!("SENTINEL REMOVE {old}")), ok());
+        let monitor = format!("SENTINEL MONITOR {new} 127.0.0.1 {} 1", group.master.port());
+        assert_eq!(talk.ask(&monitor), ok());
+        daemon.wait_until_healthy(new, &group.addrs());
+        assert_eq!(daemon.group(old), None);
+    }
+}

@@ -1,12 +1,16 @@
 //! Moving from Sentinels to nodes and back: with a Sentinel's file, and with `import` and
 //! `takeover`.
 
+use std::process::Stdio;
 use std::time::Duration;
+
+use rustix::process::Signal;
 
 use super::talk::{Said, Talk};
 use super::trio::{DOWN_AFTER_MS, Numbers, Sentinel, three};
 use super::writing_client;
 use crate::common::certificates::{Authority, text};
+use crate::common::child::{self, Owned};
 use crate::common::daemon::{Ended, instance};
 use crate::common::encrypted::Encrypted;
 use crate::common::ports::Port;
@@ -245,6 +249,26 @@ fn nodes_do_not_begin_to_act_beside_sentinels_by_accident() {
     let resumed =
         Daemon::run(&["resume", "--yes", &format!("--nodes=http://{}", node.http())], &[]);
     assert_ends(&resumed, 0, "Resumed all but cache:");
+}
+
+#[test]
+fn ctrl_c_stops_an_import_that_waits_for_a_master() {
+    let mut group = Group::start(ServerKind::Redis, 0);
+    let sentinel = Sentinel::start(ServerKind::Redis, &group, 1, "");
+    wait_until("the Sentinel answers", PATIENCE, || sentinel.master());
+    group.master.kill9();
+    let node = Daemon::start(&[]);
+    let mut command = child::command(Daemon::binary());
+    let (from, nodes) =
+        (format!("--from={}", sentinel.addr()), format!("--nodes=http://{}", node.http()));
+    command.args(["import", &from, &nodes, "--yes"]).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut import = Owned::start(command).expect("the program can be started");
+    wait_until("the last setting is imported", PATIENCE, || {
+        let answer = node.get("/v1/groups/cache/settings");
+        (answer.json["settings"]["parallel_syncs"]["from"] == "request").then_some(())
+    });
+    import.signal(Signal::INT);
+    assert_eq!(import.wait(PATIENCE).code(), Some(4));
 }
 
 #[test]
