@@ -105,13 +105,13 @@ async fn run(config: Config, level: log::Level) -> Result<ExitCode, StartError> 
     }
     if is_only_raft_node {
         tracing::warn!(
-            "Raft runs on a is_only_raft_node node, because raft_cluster names no other: decisions survive a restart, but no node acts \
+            "Raft runs on a single node, because raft_cluster names no other: decisions survive a restart, but no node acts \
              while this one is down; use three nodes in production"
         );
     }
     if has_no_broker {
         tracing::warn!(
-            "this node is has_no_broker (broker none) and stores nothing on disk: after a restart it only knows the configured \
+            "this node is alone (broker none) and stores nothing on disk: after a restart it only knows the configured \
              groups ({groups}), and asks their servers for the master; an unfinished failover is not resumed"
         );
     }
