@@ -37,6 +37,8 @@ pub(crate) struct ClientTask<C> {
     has_left_server: bool,
     /// When requests started to wait for a server.
     held_since: Option<Instant>,
+    /// The next pause of these requests. It also grows while a server accepts connections and ends them without a reply.
+    pause: Duration,
 }
 
 impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
@@ -49,6 +51,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
             previous_server: None,
             has_left_server: false,
             held_since: None,
+            pause: RETRY_PAUSE,
         }
     }
 
@@ -146,12 +149,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
         if self.relay.take_progress() {
             self.held_since = None;
         }
+        if self.held_since.is_none() {
+            self.pause = RETRY_PAUSE;
+        }
         let deadline =
             *self.held_since.get_or_insert_with(Instant::now) + self.front.settings.hold_max;
-        if !self.relay.try_reserve_memory() {
-            return self.give_up(FrontReply::NoRoom);
-        }
-        let mut pause = RETRY_PAUSE;
+        let may_wait = self.relay.try_reserve_memory();
         // Do not retry the previous server at once: the route will probably name its successor soon.
         let mut tried = Vec::from_iter(self.previous_server.take());
         loop {
@@ -175,12 +178,15 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
                     Ok(()) = route.changed() => continue,
                 }
             }
+            if !may_wait {
+                return self.give_up(FrontReply::NoRoom);
+            }
             tried.clear();
             tokio::select! {
                 // Drop the requests, because the client may send them again on another connection.
                 () = self.relay.wait_for_disconnect() => return Err(CannotResume),
                 () = sleep_until(deadline) => return self.give_up(FrontReply::NotInTime),
-                () = sleep(pause) => pause = RETRY_PAUSE_MAX.min(pause * 2),
+                () = sleep(self.pause) => self.pause = RETRY_PAUSE_MAX.min(self.pause * 2),
                 Ok(()) = route.changed() => {}
             }
         }

@@ -1,6 +1,6 @@
 //! Classifies requests by name: whether a request may be sent twice, and whether it changes the connection state.
 
-use crate::words::block_option;
+use crate::words::{block_option, words};
 
 /// The class of a request, which decides how it is handled when the server changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +11,8 @@ pub(crate) enum CommandClass {
     Write,
     /// Runs a script or publishes a message. Replicas accept these too.
     Script,
+    /// Manages the scripts that one server knows, and changes no data.
+    ScriptCache,
     /// Blocks until an element is available, and removes it.
     BlockingPop,
     /// Blocks for stream entries after a given ID, and removes none.
@@ -62,6 +64,7 @@ impl CommandClass {
             | Self::Quit => true,
             Self::Write
             | Self::Script
+            | Self::ScriptCache
             | Self::BlockingPop
             | Self::StreamReadNew
             | Self::Wait
@@ -141,6 +144,7 @@ pub(crate) fn classify_name(name: &[u8]) -> NameClass {
         b"BLPOP" | b"BRPOP" | b"BRPOPLPUSH" | b"BLMOVE" | b"BLMPOP" | b"BZPOPMIN" | b"BZPOPMAX"
         | b"BZMPOP" => CommandClass::BlockingPop,
         b"EVAL" | b"EVALSHA" | b"FCALL" | b"PUBLISH" | b"SPUBLISH" => CommandClass::Script,
+        b"SCRIPT" => CommandClass::ScriptCache,
         b"WAIT" | b"WAITAOF" => CommandClass::Wait,
         b"AUTH" | b"HELLO" | b"SELECT" | b"READONLY" | b"READWRITE" => CommandClass::Setting,
         b"MULTI" => CommandClass::Multi,
@@ -183,8 +187,36 @@ pub(crate) fn is_http(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"POST") || name.eq_ignore_ascii_case(b"Host:")
 }
 
+/// Classifies a request as the client wrote it. Of one whose name decides, the beginning may be missing.
+pub(crate) fn classify_complete(
+    name: NameClass,
+    request: &[u8],
+    after_multi: bool,
+) -> CommandClass {
+    let kind = match name {
+        NameClass::Kind(kind) => kind,
+        NameClass::DependsOnArguments => match words(request) {
+            Some(words) => classify(&words),
+            // Quotes are not interpreted, so the words of an inline request can only show that it has to be refused.
+            None => {
+                let words = request.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+                let kind = classify(&words.collect::<Vec<_>>());
+                if kind.may_write() { kind } else { CommandClass::Untraceable }
+            }
+        },
+    };
+    let is_subscription = matches!(kind, CommandClass::Subscribe | CommandClass::Unsubscribe);
+    let changes_session = is_subscription || kind == CommandClass::Setting;
+    // An inline request cannot be replayed, and the confirmations of a queued subscription are inside the reply to `EXEC`.
+    if changes_session && request.first() != Some(&b'*') || is_subscription && after_multi {
+        CommandClass::Untraceable
+    } else {
+        kind
+    }
+}
+
 /// Classifies a request by its name and arguments.
-pub(crate) fn classify(words: &[&[u8]]) -> CommandClass {
+fn classify(words: &[&[u8]]) -> CommandClass {
     let Some((name, arguments)) = words.split_first() else { return CommandClass::Write };
     let has = |word: &str| {
         arguments.iter().any(|argument| argument.eq_ignore_ascii_case(word.as_bytes()))

@@ -174,7 +174,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         if cannot_resume {
             return Err(CannotResume);
         }
-        self.requests.leave(refused, waited)
+        self.requests.leave(refused, waited)?;
+        self.reservation.try_resize_if_large(self.requests.kept_bytes());
+        Ok(())
     }
 
     /// Whether a server is needed now: requests are ready to be sent, or the client expects messages.

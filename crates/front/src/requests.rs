@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
 
-use crate::command::{CommandClass, NameClass, classify, classify_name, is_http};
+use crate::command::{CommandClass, NameClass, classify_complete, classify_name, is_http};
 use crate::unanswered::{ConnectionState, FrontReply, reply_instead};
-use crate::words::{encode_request, line_end, number, words};
+use crate::words::{encode_request, line_end, number};
 
 /// Maximum length of a line outside a bulk string, such as an inline request.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -44,6 +44,8 @@ pub(crate) struct PendingRequests {
     is_watching: bool,
     /// The server has accepted a `MULTI` from the current user of this connection.
     is_multi_allowed: bool,
+    /// The server has rejected a request of the open transaction, which another server might accept and commit.
+    is_transaction_failed: bool,
     /// Some bytes of unanswered requests were discarded.
     has_discarded_bytes: bool,
     /// A setting was discarded before it was recorded, so the session cannot be restored on another server.
@@ -60,6 +62,16 @@ pub(crate) struct Entry {
     /// The request follows a `MULTI`.
     pub(crate) is_queued: bool,
     pub(crate) reply: OwedReply,
+}
+
+impl Entry {
+    /// Whether no key is watched after it. Without a `MULTI`, `EXEC` and `DISCARD` are errors.
+    fn ends_watch(self) -> bool {
+        match self.is_queued {
+            true => self.kind.ends_transaction(),
+            false => matches!(self.kind, CommandClass::Unwatch | CommandClass::Reset),
+        }
+    }
 }
 
 /// The reply that the client gets.
@@ -234,21 +246,7 @@ impl PendingRequests {
     /// Adds a completely received request to the queue.
     fn complete(&mut self, name: NameClass, bytes: usize) -> Result<(), Malformed> {
         let IncomingRequest { begin, at, .. } = self.next;
-        let kind = match name {
-            NameClass::Kind(kind) => kind,
-            NameClass::DependsOnArguments => words(&self.bytes[begin..at])
-                .map_or(CommandClass::Untraceable, |words| classify(&words)),
-        };
-        // An inline request cannot be parsed reliably for replay.
-        let is_state = matches!(
-            kind,
-            CommandClass::Setting | CommandClass::Subscribe | CommandClass::Unsubscribe
-        );
-        let kind = if is_state && self.bytes.get(begin) != Some(&b'*') {
-            CommandClass::Untraceable
-        } else {
-            kind
-        };
+        let kind = classify_complete(name, &self.bytes[begin..at], self.next.after_multi);
         let is_queued =
             self.next.after_multi && kind != CommandClass::Reset && kind != CommandClass::Quit;
         let mut entry = Entry {
@@ -290,9 +288,7 @@ impl PendingRequests {
         if kind == CommandClass::Exec || kind.may_write() && !is_queued {
             self.state.wrote_elsewhere = false;
         }
-        if kind.ends_transaction() || kind == CommandClass::Unwatch && !is_queued {
-            self.state.watched_elsewhere = false;
-        }
+        self.state.watched_elsewhere &= !entry.ends_watch();
         let reply = reply?;
         let other = if reply == FrontReply::WatchAborted {
             entry.reply = OwedReply::Replaced(reply);
@@ -373,7 +369,7 @@ impl PendingRequests {
         let ends = kind.ends_transaction();
         self.has_written |= kind == CommandClass::Exec || kind.may_write() && !is_queued;
         self.is_watching |= kind == CommandClass::Watch && !is_queued && !is_error;
-        self.is_watching &= !ends && (kind != CommandClass::Unwatch || is_queued);
+        self.is_watching &= !entry.ends_watch();
         if kind == CommandClass::Multi && !is_queued {
             self.is_multi_allowed |= !is_error;
             if is_error {
@@ -385,12 +381,17 @@ impl PendingRequests {
         }
         let begins = kind == CommandClass::Multi && !is_error;
         if begins || is_queued && !ends {
+            // Every server rejects a misplaced `MULTI` or `WATCH`, and what the front has replaced.
+            let depends_on_server = entry.reply == OwedReply::FromServer
+                && !matches!(kind, CommandClass::Multi | CommandClass::Watch);
+            self.is_transaction_failed |= is_error && depends_on_server;
             self.answered += 1;
             self.answered_bytes += entry.bytes as usize;
             return;
         }
         let bytes = self.answered_bytes + entry.bytes as usize;
         self.entries.drain(..=self.answered);
+        self.is_transaction_failed = false;
         self.answered = 0;
         self.answered_bytes = 0;
         self.bytes.advance(bytes);

@@ -101,6 +101,7 @@ pub(crate) fn choose_action(
             CommandClass::StreamReadNew => RequestAction::Reply(FrontReply::StreamPositionLost),
             CommandClass::Write
             | CommandClass::Script
+            | CommandClass::ScriptCache
             | CommandClass::BlockingPop
             | CommandClass::Exec => RequestAction::Reply(FrontReply::Unknown),
             CommandClass::Read

@@ -35,6 +35,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             let is_answer = self.is_for_reads && refusal == Some(ServerRefusal::NotMaster);
             if let Some(refusal) = refusal.filter(|_| !is_answer) {
                 self.note_refusal(refusal);
+                if frame.starts_with(b"-UNBLOCKED ") {
+                    // The server closes the connection, and never runs the requests behind the one that blocked.
+                    self.refused = Some(usize::MAX);
+                }
             }
         }
         let head = self.requests.head();
@@ -144,7 +148,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return Ok(FrameKind::Refused);
         };
         self.refused = Some(index + 1);
-        if entry.kind.is_repeatable() || line.starts_with(b"+QUEUED") || is_not_executed(line) {
+        let is_harmless = entry.kind.is_repeatable() || entry.kind == CommandClass::ScriptCache;
+        if is_harmless || line.starts_with(b"+QUEUED") || is_not_executed(line) {
             return Ok(FrameKind::Refused);
         }
         if !matches!(entry.kind, CommandClass::Script | CommandClass::Exec) {

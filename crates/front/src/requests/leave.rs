@@ -16,7 +16,11 @@ impl PendingRequests {
     /// # Errors
     /// If no reply would be correct. The client's connection is closed then.
     pub(crate) fn leave(&mut self, refused: usize, waited: Duration) -> Result<(), CannotResume> {
-        if self.has_discarded_bytes || self.is_pinned || self.is_untraced {
+        if self.has_discarded_bytes
+            || self.is_pinned
+            || self.is_untraced
+            || self.is_transaction_failed
+        {
             return Err(CannotResume);
         }
         let old = std::mem::take(&mut self.bytes);
@@ -72,7 +76,7 @@ impl PendingRequests {
                 RequestAction::Disconnect => return Err(CannotResume),
                 RequestAction::Reply(_) if has_answer => {}
                 RequestAction::Reply(reply) => {
-                    self.state.watched_elsewhere &= !entry.kind.ends_transaction();
+                    self.state.watched_elsewhere &= !entry.ends_watch();
                     self.entries.push_back(Entry {
                         bytes: 0,
                         reply: OwedReply::FromFront(reply),

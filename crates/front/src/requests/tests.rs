@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::words::words;
 
 fn sent(text: &str) -> PendingRequests {
     let mut requests = PendingRequests::new(false);

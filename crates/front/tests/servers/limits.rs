@@ -131,10 +131,50 @@ async fn a_request_that_gave_up_frees_its_memory() {
     let rig = Rig::start(settings).await;
     let write = format!("SET a {}", "x".repeat(600));
     rig.route.send_replace(Route::default());
-    let mut idle = rig.client().await;
-    assert!(idle.ask(&write).await.starts_with("-TRYAGAIN"));
-    rig.route.send_replace(Route::to_master(&rig.master.addr));
-    assert_eq!(rig.client().await.ask(&write).await, "+OK");
+    for client in &mut [rig.client().await, rig.client().await] {
+        let reply = client.ask(&write).await;
+        assert!(reply.contains("within hold_max_ms"), "{reply}");
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_need_not_wait_needs_no_room() {
+    let rig = Rig::start(Settings { hold_bytes_max: 10, ..Settings::default() }).await;
+    assert_eq!(rig.client().await.ask("SET key value").await, "+OK");
+}
+
+#[tokio::test]
+async fn a_read_that_ends_each_connection_is_repeated_with_growing_pauses() {
+    let rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
+    rig.master.ask("SETRANGE large 3000000 x").await;
+    let mut direct = rig.master.client().await;
+    direct.send_bytes(b"CONFIG SET client-output-buffer-limit 'normal 1mb 0 0'\r\n").await;
+    direct.expect("+OK").await;
+    assert!(rig.client().await.ask("GET large").await.starts_with("-TRYAGAIN"));
+    direct.send("INFO commandstats").await;
+    let calls: u32 = loop {
+        if let Some(counts) = direct.line().await.strip_prefix("cmdstat_get:calls=") {
+            break counts.split(',').next().unwrap().parse().unwrap();
+        }
+    };
+    assert!(calls < 15, "{calls}");
+}
+
+#[tokio::test]
+async fn a_transaction_that_its_server_would_abort_is_not_committed_by_the_next() {
+    let mut rig = Rig::start(Settings::default()).await;
+    let (mut watching, mut rejected) = (rig.client().await, rig.client().await);
+    watching.send("WATCH a|DISCARD").await;
+    watching.expect("+OK -ERR").await;
+    assert_eq!(rig.master.ask("INCR a").await, ":1");
+    assert_eq!(rig.master.ask("ACL SETUSER default -decr").await, "+OK");
+    rejected.send("MULTI|INCR b|DECR c").await;
+    rejected.expect("+OK +QUEUED -NOPERM").await;
+    rig.pause().await;
+    rig.switch_over().await;
+    watching.send("MULTI|INCR a|EXEC").await;
+    watching.expect("+OK +QUEUED *-1").await;
+    assert_eq!(rejected.line().await, "");
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use failover_front::{Route, Settings};
 
-use crate::rig::{Client, Rig, has_valkey};
+use crate::rig::{Client, Rig, has_valkey, wait_for_blocked};
 
 /// Each case has a client's earlier requests, its requests during the write pause, and the replies
 /// after the pause.
@@ -23,6 +23,7 @@ const CASES: &[(&str, &str, &str, &str)] = &[
     ("MULTI|SELECT 3|INCR r|EXEC", "+OK +QUEUED +QUEUED *2 +OK :1", "INCR r", ":2"),
     ("HELLO 3 SETNAME bob", "%7", "INCR m|CLIENT GETNAME|HGETALL none", ":1 $3 bob %0"),
     ("", "", "INCR n|WAIT 1 9000", ":1 :1"),
+    ("", "", "INCR s|SCRIPT EXISTS none", ":1 *1 :0"),
     ("INCR o", ":1", "FLUSHALL|INCR p", "+OK :1"),
 ];
 
@@ -140,4 +141,18 @@ async fn held_requests_run_on_the_old_master_when_a_change_is_cancelled() {
     assert_eq!(rig.master.ask("CLIENT UNPAUSE").await, "+OK");
     rig.route.send_modify(|route| route.is_changing = false);
     client.expect(":2").await;
+}
+
+#[tokio::test]
+async fn a_write_behind_a_blocking_request_runs_on_the_new_master() {
+    let mut rig = Rig::start(Settings::default()).await;
+    let mut client = rig.client().await;
+    for round in 1..=3 {
+        client.send("BLPOP list 0|INCR a").await;
+        wait_for_blocked(&rig.master, 1).await;
+        rig.pause().await;
+        rig.switch_over().await;
+        rig.master.ask("RPUSH list 7").await;
+        client.expect(&format!("*2 $4 list $1 7 :{round}")).await;
+    }
 }

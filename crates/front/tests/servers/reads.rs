@@ -41,6 +41,8 @@ async fn without_a_replica_the_master_serves_reads_and_writes_are_refused() {
     assert!(rig.master.addr.ends_with(&port_of(&mut client).await));
     assert_eq!(client.ask("SET a 1").await.split(' ').next(), Some("-READONLY"));
     assert_eq!(client.ask("EXISTS a").await, ":0");
+    client.send_bytes(b"CONFIG SET hz 7\r\nSCRIPT EXISTS none\r\n").await;
+    client.expect("-READONLY *1 :0").await;
     lead(&rig, &[&rig.replica]);
     assert!(rig.replica.addr.ends_with(&port_of(&mut client).await));
 }

@@ -62,8 +62,16 @@ async fn untraceable_connections_work_until_the_master_changes() {
     client.expect(":1 :3").await;
     let mut monitor = rig.client().await;
     assert_eq!(monitor.ask("MONITOR").await, "+OK");
+    let mut subscriber = rig.client().await;
+    subscriber.send("MULTI|SUBSCRIBE a|EXEC").await;
+    subscriber.expect("+OK +QUEUED *1 *3 $9 subscribe $1 a :1").await;
+    for _ in 0..2 {
+        assert_eq!(rig.master.ask("PUBLISH a 1").await, ":1");
+        subscriber.expect("*3 $7 message $1 a $1 1").await;
+    }
     rig.pause().await;
     rig.switch_over().await;
+    assert_eq!(subscriber.line().await, "");
     assert_eq!(client.line().await, "");
     while !monitor.line().await.is_empty() {}
 }
