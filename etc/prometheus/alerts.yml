@@ -193,3 +193,4 @@ groups:
           description: >-
             Its master is not replaced if it dies. If the work is done, run
             `curl -X POST http://NODE:11000/v1/groups/{{ $labels.group }}/resume`.
+            If Sentinels still act on the group, use `redis-failover takeover` instead.

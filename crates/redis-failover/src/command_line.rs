@@ -1,13 +1,18 @@
-//! Commands of this program in advice, written so that they can be pasted into a shell.
+//! Commands in advice, written so that they can be pasted into a shell.
 
 /// `redis-failover` with these arguments. The name of a group may contain characters that a shell would act on.
 pub(crate) fn command_line(args: &[&str]) -> String {
+    format!("redis-failover {}", quoted(args))
+}
+
+/// The words, with quotes around those that a shell would change.
+pub(crate) fn quoted(words: &[&str]) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.:@+".contains(c);
-    let quoted = args.iter().map(|arg| match arg.chars().all(is_plain) {
-        true => format!(" {arg}"),
-        false => format!(" '{}'", arg.replace('\'', r"'\''")),
-    });
-    std::iter::once("redis-failover".to_owned()).chain(quoted).collect()
+    let quote = |word: &&str| match !word.is_empty() && word.chars().all(is_plain) {
+        true => (*word).to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    };
+    words.iter().map(quote).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

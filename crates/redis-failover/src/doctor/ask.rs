@@ -135,7 +135,7 @@ impl Asker<'_> {
             }
         }
         answers.round_trip = interview.round_trip;
-        if answers.rights.get(&Right::Follow) == Some(&Allowed::No)
+        if matches!(answers.rights.get(&Right::Follow), Some(Allowed::No | Allowed::NoSuchCommand))
             && self.skips_privileged_questions()
         {
             let by_older_name = [Question::MayFollow(SLAVEOF).words(self, &answers)];

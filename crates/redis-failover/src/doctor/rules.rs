@@ -23,7 +23,7 @@ use super::answers::Answers;
 use super::ask::Examined;
 use super::finding::Finding;
 use crate::cluster::ClusterView;
-use crate::command_line::command_line;
+use crate::command_line::{command_line, quoted};
 
 /// Maximum number of names of one kind in a sentence; the others are counted.
 const NAMED_MAX: usize = 4;
@@ -138,12 +138,13 @@ fn listed(names: &[String]) -> String {
 
 /// A command for a server, to be typed as it is.
 fn cli(addr: &Addr, command: &str) -> String {
-    format!("redis-cli -h {} -p {} {command}", addr.host(), addr.port())
+    let words: Vec<&str> = command.split(' ').collect();
+    format!("redis-cli -h {} -p {} {}", addr.host(), addr.port(), quoted(&words))
 }
 
 /// Advice on how to change a setting both at run time and permanently.
 fn config_set_advice(addr: &Addr, name: &str, value: &str) -> String {
-    format!("{}, and run CONFIG REWRITE", cli(addr, &format!("CONFIG SET {name} {value}")))
+    format!("{} {}, and run CONFIG REWRITE", cli(addr, "CONFIG SET"), quoted(&[name, value]))
 }
 
 /// Whether a host is a loopback address or name. A setup that runs entirely on loopback is assumed to be a trial.

@@ -285,7 +285,12 @@ fn the_commands_do_what_the_pages_say() {
 /// 6.0.
 fn acl_rules() -> [Vec<String>; 2] {
     let lines = commands("redis-cli").into_iter().filter(|line| line.contains("ACL SETUSER"));
-    let rules: Vec<Vec<String>> = lines.map(|line| words(&line)[1..].to_vec()).collect();
+    let by_shell = |line: String| {
+        let line = line.replacen("redis-cli", r"printf '%s\n'", 1);
+        let printed = Command::new("sh").args(["-c", &line]).output().expect("there is a shell");
+        String::from_utf8_lossy(&printed.stdout).lines().map(str::to_owned).collect()
+    };
+    let rules: Vec<Vec<String>> = lines.map(by_shell).collect();
     rules.try_into().expect("there are two")
 }
 
@@ -559,6 +564,17 @@ fn the_http_reference_has_every_field_and_no_route_that_is_not_served() {
         }
     }
     assert!(routes >= 20, "{routes}");
+}
+
+#[test]
+fn every_code_of_the_doctor_is_in_the_manual() {
+    let api: Value =
+        serde_json::from_str(&file("crates/redis-failover/src/http/openapi/openapi.json"))
+            .expect("JSON");
+    let manual = file("docs/operations.md");
+    for code in api["components"]["schemas"]["FindingCode"]["enum"].as_array().expect("a list") {
+        assert!(manual.contains(&format!("`{}`", code.as_str().expect("a name"))), "{code}");
+    }
 }
 
 fn keys_of(json: &Value, keys: &mut BTreeSet<String>) {

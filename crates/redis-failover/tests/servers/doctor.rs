@@ -496,8 +496,10 @@ fn missing_rights_are_found_with_the_line_that_grants_them() {
             assert_has(error, "message", &["+replicaof", "promoted"]);
             assert_has(error, "fix", &["ACL SETUSER USER +replicaof"]);
             assert_eq!(warning["severity"], "warning");
-            let rights =
-                ["+config|rewrite +multi +exec +client|kill", "+client|pause +client|unpause"];
+            let rights = [
+                "'+config|rewrite' +multi +exec '+client|kill'",
+                "'+client|pause' '+client|unpause'",
+            ];
             assert_has(warning, "fix", &rights);
         }
         for server in group.servers() {
@@ -541,6 +543,24 @@ fn a_command_that_was_renamed_is_found() {
         assert_eq!(found["severity"], "error");
         assert_has(&found, "message", &["does not know REPLICAOF"]);
     });
+}
+
+#[test]
+fn the_older_name_of_a_renamed_command_is_enough_for_a_user_of_its_own() {
+    for (hidden, would_fail) in [(&["REPLICAOF"][..], false), (&["REPLICAOF", "SLAVEOF"], true)] {
+        let user = saved().user("failover", "on >secret +@all");
+        let hide =
+            |options: Options, name| options.set("rename-command", &format!("{name} HIDDEN{name}"));
+        let group =
+            Group::start_each(ServerKind::Redis, &user, &[hidden.iter().fold(user.clone(), hide)]);
+        let daemon = Daemon::start_with(
+            &Daemon::binary(),
+            &["-redis_user=failover"],
+            &[("REDIS_FAILOVER_REDIS_PASSWORD", "secret")],
+        );
+        let problems = daemon.post("/master", &format!("masters={}", group.master.addr())).body;
+        assert_eq!(problems.contains("does not know REPLICAOF"), would_fail, "{problems}");
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ use super::super::finding::{Code, Finding, FindingSeverity};
 use super::super::parameter::Parameter;
 use super::passwords::undecided;
 use super::{Case, cli, config_set_advice, is_loopback, listed};
+use crate::command_line::quoted;
 use crate::redis::{InterviewError, Version};
 
 /// The error code with which a server in protected mode rejects clients.
@@ -332,7 +333,8 @@ pub(super) fn other_monitor(case: &Case<'_>) -> Vec<Finding> {
             case.group.instances.len()
         ),
         format!(
-            "find it with {}, and remove this master from it (SENTINEL REMOVE), or let only that program monitor the group",
+            "find it with {}, and remove this master from it (SENTINEL REMOVE), or let only that program monitor the group; \
+             after redis-failover takeover, stop the Sentinels as soon as no client asks them",
             cli(addr, "CLIENT LIST TYPE pubsub")
         ),
     )]
@@ -399,7 +401,7 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
         format!(
             "if the user of redis-failover lacks permissions: ACL SETUSER USER {}, where USER is your redis_user; a \
              failover does not need them",
-            grants.join(" ")
+            quoted(&grants.iter().flat_map(|grant| grant.split(' ')).collect::<Vec<_>>())
         ),
     ));
     findings

@@ -1,5 +1,6 @@
 //! Which replicas could be promoted, and which could not.
 
+use failover_core::addr::Addr;
 use failover_core::policy::AcrossLocations;
 use failover_core::record::Rule;
 use failover_core::view::InstanceView;
@@ -32,6 +33,15 @@ pub(super) fn number(case: &Case<'_>) -> Vec<Finding> {
         )],
         _ => Vec::new(),
     }
+}
+
+/// Whether the operator has ruled out that this replica is promoted.
+pub(super) fn is_excluded(case: &Case<'_>, addr: &Addr) -> bool {
+    case.replicas().filter(|replica| replica.addr == *addr).any(|replica| {
+        replica.priority == Some(0)
+            || has_rule_never(replica)
+            || is_excluded_by_location(case, replica)
+    })
 }
 
 fn has_rule_never(instance: &InstanceView) -> bool {
@@ -105,11 +115,7 @@ pub(super) fn not_eligible(case: &Case<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let told = |replica: &&InstanceView| case.answered().any(|(addr, _)| *addr == replica.addr);
-    let meant = |replica: &&InstanceView| {
-        replica.priority == Some(0)
-            || has_rule_never(replica)
-            || is_excluded_by_location(case, replica)
-    };
+
     let find = |replica: &InstanceView| {
         let why = replica.not_eligible_because.as_deref()?;
         Some(Finding::warning(
@@ -122,7 +128,7 @@ pub(super) fn not_eligible(case: &Case<'_>) -> Vec<Finding> {
     case.replicas()
         .filter(|replica| !replica.eligible)
         .filter(told)
-        .filter(|replica| !meant(replica))
+        .filter(|replica| !is_excluded(case, &replica.addr))
         .filter_map(find)
         .collect()
 }

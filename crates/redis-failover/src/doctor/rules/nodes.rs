@@ -182,6 +182,21 @@ pub(super) fn state(case: &Case<'_>) -> Vec<Finding> {
             format!("the group is halted, and nothing is done to it: {why}"),
             resume,
         ),
+        StatusView::Paused
+            if case.answered().any(|(_, answers)| answers.hello_subscribers > Some(0)) =>
+        {
+            find(
+                FindingSeverity::Warning,
+                Code::Paused,
+                format!(
+                    "the group is paused, so only its Sentinels can replace a dead master: {why}"
+                ),
+                format!(
+                    "to let the nodes act instead, run {}; after a resume, both could act",
+                    case.command("takeover", &["--from", "SENTINEL:PORT"])
+                ),
+            );
+        }
         StatusView::Paused => find(
             FindingSeverity::Warning,
             Code::Paused,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::super::answers::{Answers, is_at_least};
 use super::super::finding::{Code, Finding, FindingSeverity};
 use super::super::parameter::Parameter;
+use super::candidates::is_excluded;
 use super::{Case, config_set_advice, size};
 use crate::redis::Version;
 
@@ -74,7 +75,7 @@ pub(super) fn buffer(case: &Case<'_>) -> Vec<Finding> {
                 size(limit as f64),
                 size(backlog as f64)
             ),
-            config_set_advice(addr, &name, &format!("\"{} {} 0 0\"", answers.words().replica_term, backlog.saturating_mul(2))),
+            config_set_advice(addr, &name, &format!("{} {} 0 0", answers.words().replica_term, backlog.saturating_mul(2))),
         ))
     })
 }
@@ -171,7 +172,7 @@ pub(super) fn min_replicas(case: &Case<'_>) -> Vec<Finding> {
         }
         let is_master = case.is_master(addr);
         let left = if is_master { replicas } else { replicas.saturating_sub(1) };
-        if wanted <= left {
+        if wanted <= left || is_excluded(case, addr) {
             return None;
         }
         let name = answers.name(Parameter::MinReplicas);

@@ -7,6 +7,7 @@ use failover_core::addr::Addr;
 use super::super::answers::Answers;
 use super::super::finding::{Code, Finding, FindingSeverity};
 use super::super::parameter::Parameter;
+use super::candidates::is_excluded;
 use super::{Case, config_set_advice, listed, size};
 use crate::redis::ServerInfo;
 
@@ -17,7 +18,8 @@ const CLIENT_VISIBLE: [Parameter; 3] =
 pub(super) fn differ(case: &Case<'_>) -> Vec<Finding> {
     let Some(master) = case.master() else { return Vec::new() };
     let mut findings = Vec::new();
-    for (addr, answers) in case.answered().filter(|(addr, _)| !case.is_master(addr)) {
+    let may_be_promoted = |addr| !case.is_master(addr) && !is_excluded(case, addr);
+    for (addr, answers) in case.answered().filter(|(addr, _)| may_be_promoted(*addr)) {
         findings.extend(memory(addr, answers, master));
         findings.extend(evicts(addr, answers));
         findings.extend(clients(addr, answers, master));
@@ -91,7 +93,7 @@ fn client_visible(addr: &Addr, answers: &Answers, master: &Answers) -> Vec<Findi
         let fix = if parameter == Parameter::Databases {
             format!("write databases {its} into its configuration file and restart it")
         } else {
-            config_set_advice(addr, &name, &shown(its))
+            config_set_advice(addr, &name, its)
         };
         (own != its).then(|| {
             let (own, its) = (shown(own), shown(its));

@@ -592,7 +592,7 @@ fn missing_rights_are_reported_once_for_each_severity() {
     assert_eq!(ward.codes(), [], "the program sets nothing");
     ward.group.fencing.mode = "min-replicas";
     let found = ward.assert_only(Code::MissingRights, FindingSeverity::Error, Some("10.0.0.2:1"));
-    assert!(found.fix.contains("ACL SETUSER USER +config|set"), "{}", found.fix);
+    assert!(found.fix.contains("ACL SETUSER USER '+config|set'"), "{}", found.fix);
 }
 
 #[test]
@@ -691,4 +691,37 @@ fn kvrocks_is_not_taken_for_redis() {
     let found =
         group.assert_only(Code::UnsupportedServer, FindingSeverity::Error, Some("10.0.0.2:1"));
     assert!(found.is_hidden_error());
+}
+
+#[test]
+fn a_shell_does_not_change_the_value_in_an_advice() {
+    for (value, written) in [("g$xK", "'g$xK'"), ("", "''")] {
+        let mut ward = TestGroup::healthy();
+        ward.set_for_all(Parameter::KeyspaceEvents, value);
+        ward.set(1, Parameter::KeyspaceEvents, "AK");
+        let found =
+            ward.assert_only(Code::SettingsDiffer, FindingSeverity::Warning, Some("10.0.0.2:1"));
+        assert!(found.fix.contains(&format!("notify-keyspace-events {written},")), "{}", found.fix);
+    }
+}
+
+#[test]
+fn a_replica_that_is_never_promoted_need_not_be_fit_to_be_the_master() {
+    let mut ward = TestGroup::healthy();
+    ward.set(1, Parameter::MaxMemory, "1");
+    ward.set(1, Parameter::MinReplicas, "2");
+    assert_eq!(ward.codes().len(), 2, "{:?}", ward.codes());
+    ward.group.instances[1].priority = Some(0);
+    assert_eq!(ward.codes(), []);
+}
+
+#[test]
+fn a_paused_group_with_sentinels_is_to_be_taken_over_and_not_resumed() {
+    let mut ward = TestGroup::healthy();
+    ward.group.status = StatusView::Paused;
+    for (sentinels, advice) in [(0, "redis-failover resume g"), (3, "redis-failover takeover g")] {
+        ward.answers(0).hello_subscribers = Some(sentinels);
+        let found = ward.findings().into_iter().find(|finding| finding.code == Code::Paused);
+        assert!(found.as_ref().is_some_and(|found| found.fix.contains(advice)), "{found:?}");
+    }
 }
