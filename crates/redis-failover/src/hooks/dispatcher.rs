@@ -51,6 +51,7 @@ enum DispatcherMessage {
     LeaderToken(Option<Token>),
     Recorded { group: GroupName, token: Token, occurrence: Box<Occurrence> },
     Local { call: Box<HookCall>, token: Option<Token>, audience: Audience },
+    GroupRemoved(GroupName),
     Asked(AskResult),
     Finish(oneshot::Sender<()>),
 }
@@ -130,6 +131,11 @@ impl Dispatcher {
         self.send_to(Audience::Notified(kind), call, token);
     }
 
+    /// A new group may get the name of this one, and number its events from the start.
+    pub(super) fn note_removed(&self, group: GroupName) {
+        self.send(DispatcherMessage::GroupRemoved(group));
+    }
+
     /// Whether no hook wants to be asked before a failover.
     pub(crate) fn has_no_veto_hook(&self, group: &GroupName) -> bool {
         use failover_core::record::HookEvent::BeforeFailover;
@@ -174,6 +180,8 @@ impl Dispatcher {
 /// The hooks that have not received an event yet.
 struct Outstanding {
     token: Token,
+    /// Tells it from the event with the same number of a group that was removed.
+    happened_at: Time,
     /// Their positions.
     queues: BTreeSet<usize>,
 }
@@ -252,6 +260,13 @@ impl DispatcherTask {
             DispatcherMessage::Local { call, token, audience } => {
                 self.add_local(*call, token, audience).await;
             }
+            DispatcherMessage::GroupRemoved(group) => {
+                self.outstanding.retain(|(name, _), _| *name != group);
+                self.partly_delivered.retain(|(name, _), _| *name != group);
+                for queue in self.queues.iter_mut().filter(|queue| queue.hook.routes_clients()) {
+                    queue.drop_group(&group);
+                }
+            }
             DispatcherMessage::Asked(AskResult { index, error }) => {
                 let now = self.hook_context.clock.now();
                 if let Some(queue) = self.queues.get_mut(index) {
@@ -294,7 +309,8 @@ impl DispatcherTask {
         let mut wanting = self.queues_for(&call, audience);
         wanting.retain(|index| !occurrence.told.contains(&self.queues[*index].hook.name));
         let queues = wanting.iter().copied().collect();
-        self.outstanding.insert(key.clone(), Outstanding { token, queues });
+        self.outstanding
+            .insert(key.clone(), Outstanding { token, happened_at: occurrence.at, queues });
         for index in &wanting {
             let number = Some(occurrence.number);
             let call = Arc::clone(&call);
@@ -311,7 +327,8 @@ impl DispatcherTask {
         let Some((group, number)) = job.call.group.clone().zip(job.number) else { return };
         let key = (group, number);
         let Some(of) = self.outstanding.get_mut(&key) else { return };
-        if Some(of.token) != job.token || !of.queues.remove(&index) {
+        let is_same = Some(of.token) == job.token && of.happened_at == job.call.happened_at;
+        if !is_same || !of.queues.remove(&index) {
             return;
         }
         if of.queues.is_empty() {

@@ -70,6 +70,9 @@ impl LocalEvents {
     ) {
         let Notice { group, what, sentence, .. } = notice;
         let leads = fleet.leadership().token();
+        if *what == What::GroupRemoved {
+            dispatcher.note_removed(group.clone());
+        }
         if let What::MasterChanged { old_master, new_master, epoch } = what {
             self.down.remove(group);
             if leads.is_none() {

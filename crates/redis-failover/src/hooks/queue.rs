@@ -98,6 +98,8 @@ pub(super) struct HookQueue {
     retries: BTreeMap<(Instant, u64), Delivery>,
     /// The groups of running calls. Each group has only one at a time, so that first attempts are in order.
     busy: BTreeSet<Option<GroupName>>,
+    /// The groups whose running call is not repeated.
+    on_last_attempt: BTreeSet<GroupName>,
     running: usize,
     retry_seq: u64,
     pushes: u64,
@@ -117,6 +119,7 @@ impl HookQueue {
             ready: VecDeque::new(),
             retries: BTreeMap::new(),
             busy: BTreeSet::new(),
+            on_last_attempt: BTreeSet::new(),
             running: 0,
             retry_seq: 0,
             pushes: 0,
@@ -191,7 +194,12 @@ impl HookQueue {
         self.running -= 1;
         self.busy.remove(&job.call.group);
         self.changed = true;
+        let is_last =
+            job.call.group.as_ref().is_some_and(|group| self.on_last_attempt.remove(group));
         match ran {
+            AttemptResult::NotNow if is_last => {
+                FollowUp::GivenUp("its group was removed".to_owned())
+            }
             AttemptResult::NotNow => FollowUp::Retry(RETRY_FIRST / 10),
             AttemptResult::Done => {
                 self.delivered += 1;
@@ -201,7 +209,8 @@ impl HookQueue {
             AttemptResult::Failed { why, is_retryable } => {
                 self.last_error = Some(why.clone());
                 self.last_at = Some(now);
-                let delay = if is_retryable { self.retry_delay(job, now) } else { None };
+                let delay =
+                    if is_retryable && !is_last { self.retry_delay(job, now) } else { None };
                 let Some(pause) = delay else {
                     self.failed += 1;
                     return FollowUp::GivenUp(why);
@@ -277,6 +286,18 @@ impl HookQueue {
             None => tracing::info!("{name}: no problems found in its groups"),
         }
         self.last_problem = found;
+    }
+
+    /// Drops the waiting calls for a group that was removed, and does not repeat a running one. They would lead the clients of
+    /// a new group with that name to the old servers.
+    pub(super) fn drop_group(&mut self, group: &GroupName) {
+        let is_other = |job: &Delivery| job.call.group.as_ref() != Some(group);
+        self.ready.retain(is_other);
+        self.retries.retain(|_, job| is_other(job));
+        if self.busy.contains(&Some(group.clone())) {
+            self.on_last_attempt.insert(group.clone());
+        }
+        self.changed = true;
     }
 
     /// Drops waiting events that need another leadership than this one.

@@ -135,6 +135,29 @@ fn the_last_run_of_a_slow_and_failing_reconfig_script_names_the_present_master()
     assert_eq!(ends, format!("\n{}\n", group.master.port()), "{:?}", script.args());
 }
 
+/// The events of a group are numbered from its registration.
+#[test]
+fn a_removed_group_neither_hides_nor_follows_the_events_of_a_new_one_with_its_name() {
+    let groups = [(); 3].map(|()| Group::start(ServerKind::Redis, 1));
+    let (reconfig, notify) = (Script::new("exit 1"), Script::new("exit 1"));
+    let flags = [reconfig.flag("client_reconfig_script"), notify.flag("notification_script")];
+    let daemon = Daemon::start(&[&flags[0], &flags[1], "-script_retry_delay=3600"]);
+    for group in &groups {
+        let (old, new) = (group.master.addr(), group.replicas[0].addr());
+        assert_eq!(daemon.put("/v1/groups/g", &format!(r#"{{"master":"{old}"}}"#)).status, 200);
+        daemon.wait_until_healthy("g", &group.addrs());
+        wait_until("it is switched", PATIENCE, || {
+            (daemon.post("/v1/groups/g/switchover", "").status == 200).then_some(())
+        });
+        reconfig.wait_for(&format!("g leader start {} {}", apart(&old), apart(&new)));
+        notify.wait_for(&format!("+switch-master g {} {}", apart(&old), apart(&new)));
+        assert_eq!(daemon.delete(&format!("/master?masters={new}")).status, 200);
+        wait_until("clients are not led to its servers later", PATIENCE, || {
+            (hook(&daemon, "client_reconfig_script")["queued"] == 0).then_some(())
+        });
+    }
+}
+
 #[test]
 fn a_before_failover_script_vetoes_with_its_stderr_as_the_reason() {
     let mut group = Group::start(ServerKind::Redis, 1);
