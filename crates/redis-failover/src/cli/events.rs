@@ -5,7 +5,7 @@ use std::time::Duration;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use memchr::memmem;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::Failure;
 use super::nodes::{Nodes, segment};
@@ -27,12 +27,14 @@ pub(super) struct EventSource {
     pending: Vec<u8>,
     /// The length of the prefix of `pending` that is known to contain no separator.
     searched: usize,
+    /// When the node last sent something. A wait that is cancelled does not start the time again.
+    heard_at: Instant,
 }
 
 /// One server-sent event.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ServerSentEvent {
-    /// `snapshot`, `change`, or a kind that a later version adds.
+    /// `snapshot`, `change`, `update`, or a kind that a later version adds.
     pub(super) kind: String,
     /// JSON.
     pub(super) data: String,
@@ -47,6 +49,14 @@ impl EventSource {
         Self::open_path(nodes, "/v1/events").await
     }
 
+    /// Like `open`, and also for groups that change without a line in the log.
+    ///
+    /// # Errors
+    /// If no node accepts another subscriber.
+    pub(super) async fn with_updates(nodes: &Nodes) -> Result<Self, Failure> {
+        Self::open_path(nodes, "/v1/events?updates=true").await
+    }
+
     /// Like `open`, for one group only.
     ///
     /// # Errors
@@ -57,7 +67,7 @@ impl EventSource {
 
     async fn open_path(nodes: &Nodes, path: &str) -> Result<Self, Failure> {
         let (node, body) = nodes.listen(path).await?;
-        Ok(Self { node, body, pending: Vec::new(), searched: 0 })
+        Ok(Self { node, body, pending: Vec::new(), searched: 0, heard_at: Instant::now() })
     }
 
     /// Waits for the next event. Cancel safe: no data is lost if the future is dropped.
@@ -73,8 +83,9 @@ impl EventSource {
             if self.pending.len() > EVENT_BYTES_MAX {
                 return Err(format!("an event of {node} is longer than {EVENT_BYTES_MAX} bytes"));
             }
-            match timeout(SILENCE_MAX, self.body.frame()).await {
+            match timeout_at(self.heard_at + SILENCE_MAX, self.body.frame()).await {
                 Ok(Some(Ok(frame))) => {
+                    self.heard_at = Instant::now();
                     self.pending.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
                 }
                 Ok(Some(Err(_)) | None) => return Err(format!("the connection to {node} ended")),

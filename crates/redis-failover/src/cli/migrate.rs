@@ -9,11 +9,13 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Command};
 use failover_core::addr::Addr;
-use failover_core::record::{Record, Status};
+use failover_core::record::{GroupEntry, Record, Status};
+use failover_core::time::Time;
 
 use super::{Environment, Parsed};
 use crate::broker::external::{EtcdPlace, RecordStore, StorePlace, ZkPlace};
 use crate::broker::raft;
+use crate::clock::Clock;
 use crate::config::{ConfigError, EtcdConfig, Origin, Password, SecretString, TlsConfig, ZkConfig};
 use crate::plural::counted;
 
@@ -87,7 +89,8 @@ impl Migrate {
         let Self { from, to } = self;
         let (record, _) =
             from.record().await.map_err(|why| format!("{from} cannot be copied: {why}"))?;
-        check_copyable(&record).map_err(|why| format!("{from} cannot be copied now: {why}"))?;
+        check_copyable(&record, Clock::start().now())
+            .map_err(|why| format!("{from} cannot be copied now: {why}"))?;
         to.write(&record).await.map_err(|why| format!("nothing can be copied to {to}: {why}"))?;
         let (written, _) =
             to.record().await.map_err(|why| format!("{to} cannot be read back: {why}"))?;
@@ -116,7 +119,7 @@ impl Migrate {
 }
 
 /// An operation in progress would be lost, or executed twice.
-fn check_copyable(record: &Record) -> Result<(), String> {
+fn check_copyable(record: &Record, now: Time) -> Result<(), String> {
     if record.is_empty() {
         return Err("there is no group".to_owned());
     }
@@ -124,18 +127,22 @@ fn check_copyable(record: &Record) -> Result<(), String> {
         0..=NAMED_MAX => names.join(", "),
         count => format!("{} and {} more", names[..NAMED_MAX].join(", "), count - NAMED_MAX),
     };
-    let names = |wanted: fn(&failover_core::record::GroupEntry) -> bool| {
+    let names = |wanted: &dyn Fn(&GroupEntry) -> bool| {
         let found = record.entries().filter(|(_, entry)| wanted(entry));
         found.map(|(name, _)| name.to_string()).collect::<Vec<_>>()
     };
-    let busy = names(|entry| entry.saga.is_some() || entry.leaving.is_some());
+    let busy = names(&|entry| entry.saga.is_some() || entry.leaving.is_some());
     if !busy.is_empty() {
         return Err(format!(
             "an operation is in progress on {}: wait until it has ended",
             some(busy)
         ));
     }
-    let active = names(|entry| matches!(entry.status, Status::Active));
+    let active = names(&|entry| match entry.status {
+        Status::Paused { until, .. } => until.is_some_and(|until| until <= now),
+        Status::Halted { .. } => false,
+        Status::Active | Status::Resuming => true,
+    });
     if !active.is_empty() {
         return Err(format!(
             "{} may be changed at any moment: pause all groups first (redis-failover pause)",
@@ -301,7 +308,9 @@ mod tests {
     #[test]
     fn only_a_record_whose_groups_are_paused_and_idle_is_copied() {
         let mut record = Record::default();
-        assert!(check_copyable(&record).expect_err("empty").contains("no group"));
+        assert!(
+            check_copyable(&record, Time::from_millis(5)).expect_err("empty").contains("no group")
+        );
         let mut entry = GroupEntry::new("127.0.0.1:1".parse().expect("an address"));
         let group = GroupName::new("a").expect("a name");
         let mut apply = |entry: &GroupEntry, expect| {
@@ -309,13 +318,15 @@ mod tests {
             let what = String::new();
             let change = Change { group: group.clone(), expect, what, entry, history: None };
             record.apply(&[change]).expect("in order");
-            check_copyable(&record)
+            check_copyable(&record, Time::from_millis(5))
         };
         assert!(apply(&entry, 0).expect_err("active").contains("pause all groups first"));
         let at = Time::from_millis(1);
         entry.status = Status::Paused { reason: None, until: None, at, others_act: false };
         assert_eq!(apply(&entry, 1), Ok(()));
+        entry.status = Status::Paused { reason: None, until: Some(at), at, others_act: false };
+        assert!(apply(&entry, 2).expect_err("it has ended").contains("pause all groups first"));
         entry.leaving = Some(at);
-        assert!(apply(&entry, 2).expect_err("it leaves").contains("in progress on a"));
+        assert!(apply(&entry, 3).expect_err("it leaves").contains("in progress on a"));
     }
 }

@@ -203,12 +203,13 @@ impl Takeover {
         consent::ask(&self.matches, &plan)?;
         let mut signals = signals();
         self.pause(&group).await?;
+        let mut may_act = sentinel_groups.iter().any(is_armed);
         let armed = tokio::select! {
-            armed = self.arm() => armed,
+            armed = self.arm(&mut may_act) => armed,
             () = interrupted(&mut signals) => Err("the command was interrupted".to_owned()),
         };
         if let Err(why) = armed {
-            return Err(self.roll_back_to_nodes(&group, &why).await);
+            return Err(self.roll_back_to_nodes(&group, may_act, &why).await);
         }
         Ok(format!("The Sentinels act on {}, and the nodes only watch it.", group.name))
     }
@@ -243,7 +244,8 @@ impl Takeover {
                 if monitored.name != group.name && !group.has_instance(&monitored.master) {
                     continue;
                 }
-                let sentinel = self.access.open(&sentinel.addr).await?;
+                let mut sentinel = self.access.open(&sentinel.addr).await?;
+                check_same_servers(group, &mut sentinel, &monitored).await?;
                 sentinel_groups.push(SentinelGroup { sentinel, monitored });
             }
         }
@@ -309,13 +311,14 @@ impl Takeover {
         }
     }
 
-    /// Makes sure that all Sentinels have the present master, and then lets them act.
-    async fn arm(&self) -> Result<(), String> {
+    /// Makes sure that all Sentinels have the present master, and then lets them act. Sets `may_act` before one may.
+    async fn arm(&self, may_act: &mut bool) -> Result<(), String> {
         let until = Instant::now() + SETTLE_TIMEOUT;
         let sentinel_groups = loop {
             let group =
                 OurGroup::get(&self.nodes, &self.group).await.map_err(|failure| failure.message)?;
             let mut sentinel_groups = self.sentinel_groups(&group).await?;
+            *may_act |= sentinel_groups.iter().any(|entry| entry.monitored.is_armed());
             let Some(why) = why_master_uncertain(&group, &sentinel_groups) else {
                 break sentinel_groups;
             };
@@ -325,6 +328,7 @@ impl Takeover {
             announce_master(&group.master, &mut sentinel_groups).await?;
             sleep(POLL * 5).await;
         };
+        *may_act = true;
         for SentinelGroup { mut sentinel, monitored } in sentinel_groups {
             if !monitored.is_armed() {
                 sentinel.set_quorum(&monitored.name, monitored.quorum()).await?;
@@ -332,6 +336,25 @@ impl Takeover {
         }
         Ok(())
     }
+}
+
+/// Refuses a group that has only the same name. Told of our master, its Sentinels would overwrite its servers.
+async fn check_same_servers(
+    group: &OurGroup,
+    sentinel: &mut Sentinel,
+    monitored: &Monitored,
+) -> Result<(), String> {
+    let Monitored { name, master, .. } = monitored;
+    if group.has_instance(master)
+        || sentinel.replicas(name).await?.iter().any(|addr| group.has_instance(addr))
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "the group {name} of the Sentinel {} (master {master}) has no server in common with that of the nodes (master {}): \
+         check --from, or let the Sentinels monitor that master",
+        sentinel.addr, group.master
+    ))
 }
 
 /// What to do after a group was taken over. Other groups may still depend on the same Sentinels.

@@ -131,7 +131,7 @@ fn updates(nodes: &Nodes) -> impl Stream<Item = ScreenUpdate> {
     let begin = (None::<EventSource>, Instant::now() + CLUSTER_INTERVAL);
     unfold(begin, async move |(events, asked_again_at)| {
         let Some(mut events) = events else {
-            let why = match EventSource::open(nodes).await {
+            let why = match EventSource::with_updates(nodes).await {
                 Ok(mut events) => match events.next().await {
                     Ok(event) => {
                         return Some((ScreenUpdate::Event(event), (Some(events), asked_again_at)));

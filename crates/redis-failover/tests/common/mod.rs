@@ -52,6 +52,7 @@ pub mod secure;
 pub mod server;
 pub mod slow;
 pub mod store;
+pub mod terminal;
 pub mod together;
 pub mod turn;
 pub mod webhook;

@@ -216,6 +216,31 @@ test('a switchover by mouse, and one by keyboard alone', async () => {
   assert.deepEqual(page.faults, []);
 });
 
+test('resuming shows why the group is paused', async () => {
+  const node = await guard({ theirs: await rig.group(1) });
+  await api(node, 'v1/groups/theirs/pause', { method: 'POST', body: JSON.stringify({ reason: 'Sentinels act on it' }) });
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/theirs`);
+  await page.getByRole('button', { name: 'Resume…' }).click();
+  await dialog(page).getByText('Sentinels act on it').waitFor();
+  assert.deepEqual(page.faults, []);
+});
+
+test('removing a rule says that the configuration file still has one', async () => {
+  const { master, replicas } = await rig.group(1);
+  const file = rig.path('configured.toml');
+  const instance = `[[group.instance]]\naddr = "${replicas[0].addr}"\nrule = "never"\n`;
+  await writeFile(file, `[[group]]\nname = "configured"\nmaster = "${master.addr}"\n${instance}`);
+  const node = await rig.program([`-config=${file}`, ...QUICK]);
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/configured`);
+  await page.getByRole('button', { name: `Rule for ${replicas[0].addr}` }).click();
+  await dialog(page).getByRole('combobox').first().selectOption('');
+  await dialog(page).getByRole('button', { name: 'Remove the rule' }).click();
+  await dialog(page).getByText('The rule of the configuration file applies. It is never promoted').waitFor();
+  assert.deepEqual(page.faults, []);
+});
+
 test('resuming warns of a second master', async () => {
   const group = await rig.group(1);
   const node = await guard({ twice: group });

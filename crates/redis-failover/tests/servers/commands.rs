@@ -4,7 +4,6 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
 use serde_json::{Value, json};
@@ -13,6 +12,7 @@ use crate::common::child::{self, Owned};
 use crate::common::daemon::Ended;
 use crate::common::ports::Port;
 use crate::common::scenario::{wait_for_diagnosis, wait_for_failover};
+use crate::common::terminal::Terminal;
 use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
 
 /// Runs a command against these nodes, without a terminal.
@@ -345,58 +345,6 @@ fn a_closed_stdout_is_not_an_error() {
     }
 }
 
-/// A shell at a terminal of its own, which `script` makes.
-struct Terminal {
-    process: Owned,
-    shown: Arc<Mutex<String>>,
-    reader: JoinHandle<()>,
-}
-
-impl Terminal {
-    fn run(line: &str, nodes: &str) -> Self {
-        let mut command = child::command("script");
-        let line = format!("stty cols 100 rows 30; {line}; echo \"status $?\"; stty -a");
-        command.args(["--quiet", "--flush", "--command", &line, "/dev/null"]);
-        command.env("REDIS_FAILOVER_NODES", nodes).env("TERM", "xterm").env("SHELL", "/bin/sh");
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut process = Owned::start(command).expect("script (bsdutils) is installed");
-        let mut stdout = process.child().stdout.take().expect("it is piped");
-        let shown = Arc::new(Mutex::new(String::new()));
-        let to = Arc::clone(&shown);
-        let reader = thread::spawn(move || {
-            let mut bytes = [0; 4096];
-            while let Ok(length @ 1..) = stdout.read(&mut bytes) {
-                let text = String::from_utf8_lossy(&bytes[..length]);
-                to.lock().expect("nobody panics with it").push_str(&text);
-            }
-        });
-        Self { process, shown, reader }
-    }
-
-    /// Everything that was sent to the terminal.
-    fn shown(&self) -> String {
-        self.shown.lock().expect("nobody panics with it").clone()
-    }
-
-    #[track_caller]
-    fn wait_for(&self, words: &str) {
-        wait_until(&format!("the terminal shows {words:?}"), PATIENCE, || {
-            self.shown().contains(words).then_some(())
-        });
-    }
-
-    fn press(&mut self, keys: &str) {
-        let stdin = self.process.child().stdin.as_mut().expect("it is piped");
-        stdin.write_all(keys.as_bytes()).and_then(|()| stdin.flush()).expect("somebody reads it");
-    }
-
-    fn end(mut self) -> String {
-        self.process.wait(PATIENCE);
-        self.reader.join().expect("the reader only copies");
-        self.shown.lock().expect("nobody panics with it").clone()
-    }
-}
-
 #[test]
 fn a_command_at_a_terminal_asks_for_confirmation() {
     let group = Group::start(ServerKind::Redis, 1);
@@ -438,6 +386,9 @@ fn top_shows_what_happens_and_gives_the_terminal_back() {
     let line = format!("{} top", Daemon::binary().display());
     let mut terminal = Terminal::run(&line, &daemon.http().to_string());
     terminal.wait_for("2 of 2 ready");
+    // This causes no line in the log.
+    group.replicas[1].cmd(&["CONFIG", "SET", "replica-priority", "0"]);
+    terminal.wait_for("1 of 2 ready");
     group.master.kill9();
     terminal.wait_for("is the master since epoch");
     terminal.press("q");
@@ -448,6 +399,20 @@ fn top_shows_what_happens_and_gives_the_terminal_back() {
     // Without a terminal there is nothing to show it on.
     let refused = ends(&daemon.http().to_string(), &["top"], 2);
     assert!(refused.stderr.contains("top needs a terminal"), "{}", refused.stderr);
+}
+
+/// It asks for the nodes every few seconds, which must not count as a sign of life of the stream.
+#[test]
+fn top_notices_that_its_events_have_stopped() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let mut daemon = guard(&group, &[]);
+    let terminal =
+        Terminal::run(&format!("{} top", Daemon::binary().display()), &daemon.http().to_string());
+    terminal.wait_for("1 of 1 ready");
+    daemon.freeze();
+    wait_until("it gives the stream up", PATIENCE * 3, || {
+        terminal.shown().contains("has sent nothing for").then_some(())
+    });
 }
 
 /// The completions that bash offers after these words.

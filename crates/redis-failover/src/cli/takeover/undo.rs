@@ -53,9 +53,14 @@ impl Takeover {
         if is_armed { Ok(()) } else { Err(why) }
     }
 
-    /// Stops the Sentinels again, waits for the end of their operations, and only then lets the nodes act, if they did before.
-    pub(super) async fn roll_back_to_nodes(&self, group: &OurGroup, why: &str) -> Failure {
-        if let Err(doubt) = self.disarm(&mut Vec::new()).await {
+    /// Lets the nodes act again, if they did before. If a Sentinel `may_act`, all are stopped first, and their operations end.
+    pub(super) async fn roll_back_to_nodes(
+        &self,
+        group: &OurGroup,
+        may_act: bool,
+        why: &str,
+    ) -> Failure {
+        if may_act && let Err(doubt) = self.disarm(&mut Vec::new()).await {
             return refused(format!(
                 "{why}. Some Sentinels may act, so the nodes do not ({doubt}). Run the command again, in either direction"
             ));

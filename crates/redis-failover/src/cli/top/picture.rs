@@ -61,9 +61,12 @@ impl Picture {
             ScreenUpdate::Cluster(cluster) => {
                 (self.cluster, self.cluster_at) = (cluster, Instant::now());
             }
-            ScreenUpdate::Event(ServerSentEvent { kind, data }) if kind == "snapshot" => {
+            ScreenUpdate::Event(ServerSentEvent { kind, data }) if kind != "change" => {
                 if let Ok(ShownGroups { groups }) = serde_json::from_str(&data) {
-                    self.groups = groups.into_iter().map(|g| (g.name.clone(), g)).collect();
+                    if kind == "snapshot" {
+                        self.groups.clear();
+                    }
+                    self.groups.extend(groups.into_iter().map(|group| (group.name.clone(), group)));
                 }
             }
             ScreenUpdate::Event(ServerSentEvent { data, .. }) => {

@@ -144,6 +144,8 @@ impl GroupDirectives {
                 group.replicas.insert(addr(host, port)?);
                 Ok(())
             }
+            // Sentinel accepts this for one whose address is no longer valid.
+            ("known-sentinel", [_, port, ..]) if port.text == "0" => Ok(()),
             ("known-sentinel", [host, port, ..]) => {
                 let other = addr(host, port)?;
                 let key = (other.host().to_owned(), other.port());

@@ -33,6 +33,7 @@ sentinel known-replica my-cache 10.0.0.5 6379
 
 sentinel known-sentinel my-cache 10.0.0.2 26379 8210c3576d7affc647124fae370a98bae7b39a36
 
+sentinel known-sentinel my-cache 10.0.0.3 0 200acb4a6c9b5bb51c00a8bb70ebf4eb658fe93c
 sentinel known-sentinel my-cache 10.0.0.3 26379 100acb4a6c9b5bb51c00a8bb70ebf4eb658fe93c
 ";
 

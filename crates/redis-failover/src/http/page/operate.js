@@ -43,7 +43,7 @@ export function openResume(group) {
     title: `Resume ${group.name}`,
     plan: () => ({
       sentence: 'Failovers are enabled again. A master that you promoted meanwhile is adopted if it is the only one, and has the data.',
-      warnings: group.severity === 'ok' ? [] : [sentence(group), ...secondMasters(group)],
+      warnings: [sentence(group), ...secondMasters(group)],
       verb: 'Resume',
       act: async () => {
         await send('POST', within(group.name, 'resume'));
@@ -75,9 +75,13 @@ export function openRule(group, { addr, rule }) {
       sentence: RULES[wanted.value()],
       verb: wanted.value() ? 'Set the rule' : 'Remove the rule',
       act: async () => {
-        if (wanted.value()) await send('PUT', path, { rule: wanted.value(), expires_at: until(ends.value()) });
-        else await send('DELETE', path);
-        return { sentence: RULES[wanted.value()] };
+        if (wanted.value()) {
+          await send('PUT', path, { rule: wanted.value(), expires_at: until(ends.value()) });
+          return { sentence: RULES[wanted.value()] };
+        }
+        const { instances } = (await send('DELETE', path)).group;
+        const left = instances.find((instance) => instance.addr === addr)?.rule;
+        return { sentence: left ? `The rule of the configuration file applies. ${RULES[left]}` : RULES[''] };
       },
     }),
   });

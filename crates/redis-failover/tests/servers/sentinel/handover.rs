@@ -15,6 +15,7 @@ use crate::common::daemon::{Ended, instance};
 use crate::common::encrypted::Encrypted;
 use crate::common::ports::Port;
 use crate::common::scenario::{holds_for, switch_over};
+use crate::common::terminal::Terminal;
 use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
 
 /// Longer than a Sentinel needs to replace a master.
@@ -223,6 +224,52 @@ fn a_takeover_that_a_sentinel_refuses_is_undone_and_says_who_acts() {
     assert_eq!(node.post("/v1/groups/cache/pause", "{}").status, 200);
     assert_ends(&run(&["takeover", "--back", "cache"]), 3, "stays paused");
     assert_acting(0, "paused");
+}
+
+#[test]
+fn a_group_is_not_given_to_sentinels_that_have_other_servers_under_its_name() {
+    let (ours, theirs) = (Group::start(ServerKind::Redis, 1), Group::start(ServerKind::Redis, 1));
+    let sentinel = Sentinel::start(ServerKind::Redis, &theirs, 1, "");
+    wait_until("the Sentinel answers", PATIENCE, || sentinel.master());
+    let mut cluster = Cluster::plan(1);
+    cluster.start_all();
+    let node = cluster.node(cluster.leader());
+    let body = format!(r#"{{"master":"{}"}}"#, ours.master.addr());
+    assert_eq!(node.put("/v1/groups/cache", &body).status, 200);
+    node.wait_until_healthy("cache", &ours.addrs());
+    assert_ends(
+        &run(&sentinel, &cluster, &["takeover", "--back", "cache"]),
+        3,
+        "no server in common",
+    );
+    assert_eq!(sentinel.master(), Some(theirs.master.addr()));
+    assert_eq!(node.group("cache").expect("it is known")["status"], "active");
+}
+
+#[test]
+fn the_nodes_go_on_acting_if_a_sentinel_stops_before_any_was_told_to_act() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let mut sentinels = three(ServerKind::Redis, &group);
+    let mut cluster = Cluster::plan(1);
+    cluster.start_all();
+    let node = cluster.node(0);
+    assert_ends(&run(&sentinels[0], &cluster, &["import"]), 0, "monitored and paused");
+    wait_until_in_step(node, &group);
+    assert_ends(&run(&sentinels[0], &cluster, &["takeover", "cache"]), 0, "The nodes act on cache");
+    let line = format!(
+        "{} takeover --back --from={} cache",
+        Daemon::binary().display(),
+        sentinels[0].addr()
+    );
+    let mut terminal = Terminal::run(&line, &node.http().to_string());
+    terminal.wait_for("Continue? [y/N]");
+    sentinels[2].stop();
+    terminal.press("y\n");
+    let shown = terminal.end();
+    assert!(shown.contains("Everything was undone: the nodes act"), "{shown}");
+    wait_until("they act", PATIENCE, || {
+        node.group("cache").filter(|view| view["status"] == "active")
+    });
 }
 
 #[test]
