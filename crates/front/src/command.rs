@@ -197,9 +197,11 @@ pub(crate) fn classify_complete(
         NameClass::Kind(kind) => kind,
         NameClass::DependsOnArguments => match words(request) {
             Some(words) => classify(&words),
-            // Quotes are not interpreted, so the words of an inline request can only show that it has to be refused.
+            // The words of an inline request are only guessed, which is enough to see that it has to be refused.
             None => {
-                let words = request.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+                let words =
+                    request.split(|byte| byte.is_ascii_whitespace() || b"\"'".contains(byte));
+                let words = words.filter(|word| !word.is_empty());
                 let kind = classify(&words.collect::<Vec<_>>());
                 if kind.may_write() { kind } else { CommandClass::Untraceable }
             }

@@ -43,6 +43,9 @@ async fn without_a_replica_the_master_serves_reads_and_writes_are_refused() {
     assert_eq!(client.ask("EXISTS a").await, ":0");
     client.send_bytes(b"CONFIG SET hz 7\r\nSCRIPT EXISTS none\r\n").await;
     client.expect("-READONLY *1 :0").await;
+    let mut typing = rig.client().await;
+    typing.send_bytes(b"CONFIG 'GET' hz\r\n").await;
+    typing.expect("*2 $2 hz").await;
     lead(&rig, &[&rig.replica]);
     assert!(rig.replica.addr.ends_with(&port_of(&mut client).await));
 }

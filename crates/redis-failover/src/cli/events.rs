@@ -27,8 +27,8 @@ pub(super) struct EventSource {
     pending: Vec<u8>,
     /// The length of the prefix of `pending` that is known to contain no separator.
     searched: usize,
-    /// When the node last sent something. A wait that is cancelled does not start the time again.
-    heard_at: Instant,
+    /// When the wait for more bytes ends. A wait that is cancelled does not start the time again.
+    silent_at: Option<Instant>,
 }
 
 /// One server-sent event.
@@ -67,7 +67,7 @@ impl EventSource {
 
     async fn open_path(nodes: &Nodes, path: &str) -> Result<Self, Failure> {
         let (node, body) = nodes.listen(path).await?;
-        Ok(Self { node, body, pending: Vec::new(), searched: 0, heard_at: Instant::now() })
+        Ok(Self { node, body, pending: Vec::new(), searched: 0, silent_at: None })
     }
 
     /// Waits for the next event. Cancel safe: no data is lost if the future is dropped.
@@ -83,9 +83,10 @@ impl EventSource {
             if self.pending.len() > EVENT_BYTES_MAX {
                 return Err(format!("an event of {node} is longer than {EVENT_BYTES_MAX} bytes"));
             }
-            match timeout_at(self.heard_at + SILENCE_MAX, self.body.frame()).await {
+            let silent_at = *self.silent_at.get_or_insert_with(|| Instant::now() + SILENCE_MAX);
+            match timeout_at(silent_at, self.body.frame()).await {
                 Ok(Some(Ok(frame))) => {
-                    self.heard_at = Instant::now();
+                    self.silent_at = None;
                     self.pending.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
                 }
                 Ok(Some(Err(_)) | None) => return Err(format!("the connection to {node} ended")),

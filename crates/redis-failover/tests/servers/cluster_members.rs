@@ -255,7 +255,6 @@ fn a_member_that_lost_its_data_rejoins() {
     holds_quiet(&cluster, &name, &new, 1, 1);
 }
 
-/// The last line of the output, which says why the node exited. The earlier lines are its log.
 /// As when its volume was not mounted at one start. It answers, but the others know it under another id by now.
 #[test]
 fn a_member_that_gets_its_old_data_back_is_not_counted_and_says_what_to_do() {
@@ -284,6 +283,7 @@ fn a_member_that_gets_its_old_data_back_is_not_counted_and_says_what_to_do() {
     wait_until_caught_up(&cluster, lost);
 }
 
+/// The last line of the output, which says why the node exited. The earlier lines are its log.
 fn last_line(ended: &Ended) -> String {
     assert_eq!(ended.code(), 1, "{}", ended.stderr);
     let line = ended.stderr.lines().rfind(|line| !line.trim().is_empty());

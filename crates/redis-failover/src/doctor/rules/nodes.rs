@@ -182,27 +182,18 @@ pub(super) fn state(case: &Case<'_>) -> Vec<Finding> {
             format!("the group is halted, and nothing is done to it: {why}"),
             resume,
         ),
-        StatusView::Paused
-            if case.answered().any(|(_, answers)| answers.hello_subscribers > Some(0)) =>
-        {
-            find(
-                FindingSeverity::Warning,
-                Code::Paused,
-                format!(
-                    "the group is paused, so only its Sentinels can replace a dead master: {why}"
-                ),
-                format!(
-                    "to let the nodes act instead, run {}; after a resume, both could act",
-                    case.command("takeover", &["--from", "SENTINEL:PORT"])
-                ),
-            );
+        StatusView::Paused => {
+            // Sentinels also listen after a takeover, so it is not known whether they act.
+            let has_sentinels =
+                case.answered().any(|(_, answers)| answers.hello_subscribers > Some(0));
+            let takeover = case.command("takeover", &["--from", "SENTINEL:PORT"]);
+            let fix = match has_sentinels {
+                true => format!("if its Sentinels still act, run {takeover}; otherwise {resume}"),
+                false => resume,
+            };
+            let message = format!("the group is paused, and no node replaces a dead master: {why}");
+            find(FindingSeverity::Warning, Code::Paused, message, fix);
         }
-        StatusView::Paused => find(
-            FindingSeverity::Warning,
-            Code::Paused,
-            format!("the group is paused, and no dead master is replaced: {why}"),
-            resume,
-        ),
         StatusView::Active | StatusView::FailingOver | StatusView::SwitchingOver => {}
     }
     // Separate rules cover `NoReplicas` and `NoEligibleReplica`.

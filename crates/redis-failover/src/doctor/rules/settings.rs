@@ -18,12 +18,16 @@ const CLIENT_VISIBLE: [Parameter; 3] =
 pub(super) fn differ(case: &Case<'_>) -> Vec<Finding> {
     let Some(master) = case.master() else { return Vec::new() };
     let mut findings = Vec::new();
-    let may_be_promoted = |addr| !case.is_master(addr) && !is_excluded(case, addr);
-    for (addr, answers) in case.answered().filter(|(addr, _)| may_be_promoted(*addr)) {
-        findings.extend(memory(addr, answers, master));
+    for (addr, answers) in case.answered().filter(|(addr, _)| !case.is_master(addr)) {
         findings.extend(evicts(addr, answers));
-        findings.extend(clients(addr, answers, master));
-        findings.extend(client_visible(addr, answers, master));
+        if is_excluded(case, addr) {
+            // Without a database of the master, a replica writes its keys into another one.
+            findings.extend(client_visible(addr, answers, master, &[Parameter::Databases]));
+        } else {
+            findings.extend(memory(addr, answers, master));
+            findings.extend(clients(addr, answers, master));
+            findings.extend(client_visible(addr, answers, master, &CLIENT_VISIBLE));
+        }
     }
     findings
 }
@@ -85,7 +89,12 @@ fn clients(addr: &Addr, answers: &Answers, master: &Answers) -> Option<Finding> 
     })
 }
 
-fn client_visible(addr: &Addr, answers: &Answers, master: &Answers) -> Vec<Finding> {
+fn client_visible(
+    addr: &Addr,
+    answers: &Answers,
+    master: &Answers,
+    parameters: &[Parameter],
+) -> Vec<Finding> {
     let shown = |value: &str| if value.is_empty() { "\"\"".to_owned() } else { value.to_owned() };
     let find = |parameter: Parameter| {
         let (own, its) = (answers.text(parameter)?, master.text(parameter)?);
@@ -103,7 +112,7 @@ fn client_visible(addr: &Addr, answers: &Answers, master: &Answers) -> Vec<Findi
             Finding::warning(Code::SettingsDiffer, addr, message, fix)
         })
     };
-    CLIENT_VISIBLE.into_iter().filter_map(find).collect()
+    parameters.iter().copied().filter_map(find).collect()
 }
 
 /// A replica that is older than its master may not understand what it is sent.

@@ -713,6 +713,9 @@ fn a_replica_that_is_never_promoted_need_not_be_fit_to_be_the_master() {
     assert_eq!(ward.codes().len(), 2, "{:?}", ward.codes());
     ward.group.instances[1].priority = Some(0);
     assert_eq!(ward.codes(), []);
+    ward.set_for_all(Parameter::Databases, "16");
+    ward.set(1, Parameter::Databases, "1");
+    ward.assert_only(Code::SettingsDiffer, FindingSeverity::Warning, Some("10.0.0.2:1"));
 }
 
 #[test]
