@@ -87,46 +87,50 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
     let permits = Arc::new(Semaphore::new(CONCURRENT_GROUPS_MAX));
     loop {
         tokio::select! {
-            Some(_) = announcements.join_next() => {}
-            news = feed.next() => match news {
-                None => return,
-                Some(FeedItem::Missed) => {}
-                Some(FeedItem::Notice(notice)) => {
-                    // A pause may have begun before the Sentinels were told.
-                    if !matches!(notice.what, What::MasterChanged { .. } | What::Resumed) {
-                        continue;
-                    }
-                    let leads = published.leader().as_ref() == Some(published.node());
-                    let after = if leads { LEADER_DELAY } else { FOLLOWER_DELAY };
-                    let (published, permits) = (Arc::clone(&published), Arc::clone(&permits));
-                    let login = logins.of(&notice.group);
-                    announcements.spawn(async move {
-                        sleep(after).await;
-                        let _permit = permits.acquire().await;
-                        let group = published.named(notice.group.as_str());
-                        // During a pause others may act, perhaps these Sentinels.
-                        let acts = |group: &Arc<GroupView>| {
-                            let is_outdated = matches!(
-                                &notice.what,
-                                What::MasterChanged { new_master, .. } if *new_master != group.master
-                            );
-                            !is_outdated && group.status != StatusView::Paused
-                        };
-                        if let Some(group) = group.filter(acts) {
-                            announce_master(&group, login).await;
+                    Some(_) = announcements.join_next() => {}
+                    news = feed.next() => match news {
+                        None => return,
+                        Some(FeedItem::Missed) => {}
+                        Some(FeedItem::Notice(notice)) => {
+                            // A pause may have begun before the Sentinels were told.
+                            if !matches!(notice.what, What::MasterChanged { .. } | What::Resumed) {
+                                continue;
+                            }
+                            let leads = published.leader().as_ref() == Some(published.node());
+                            let after = if leads { LEADER_DELAY } else { FOLLOWER_DELAY };
+                            let (published, permits) = (Arc::clone(&published), Arc::clone(&permits));
+                            let login = logins.of(&notice.group);
+                            announcements.spawn(async move {
+                                sleep(after).await;
+                                let _permit = permits.acquire().await;
+                                let group = published.named(notice.group.as_str());
+                                // During a pause others may act, perhaps these Sentinels.
+                                let acts = |group: &Arc<GroupView>| {
+                                    let is_outdated = matches!(
+                                        &notice.what,
+                                        What::MasterChanged { new_master, .. } if *new_master != group.master
+                                    );
+                                    !is_outdated && group.status != StatusView::Paused
+                                };
+                                if let Some(group) = group.filter(&acts) {
+                                    let may_act = || published.named(group.name.as_str()).is_some_and(|now| acts(&now) && now.master == group.master);
+        announce_master(&group, login, &may_act).await;
+                                }
+                            });
                         }
-                    });
+                    }
                 }
-            }
-        }
     }
 }
 
-async fn announce_master(group: &GroupView, login: Login) {
+async fn announce_master(group: &GroupView, login: Login, may_act: &(dyn Fn() -> bool + Sync)) {
     let GroupView { name, master, .. } = group;
     let mut heard = Announcements::default();
     let result =
-        timeout(ANNOUNCE_TIMEOUT, announce_until_agreed(group, master, login, &mut heard)).await;
+        timeout(ANNOUNCE_TIMEOUT, announce_until_agreed(group, login, may_act, &mut heard)).await;
+    if !may_act() {
+        return;
+    }
     let Announcements { notified, stale, has_subscribers, .. } = heard;
     match result {
         Ok(Err(why)) if notified.is_empty() && has_subscribers => {
@@ -164,10 +168,11 @@ struct Announcements {
 /// may never announce anything.
 async fn announce_until_agreed(
     group: &GroupView,
-    master: &Addr,
     mut login: Login,
+    may_act: &(dyn Fn() -> bool + Sync),
     heard: &mut Announcements,
 ) -> Result<(), Unanswered> {
+    let master = &group.master;
     let mut client = Client::log_in(master, &mut login).await?;
     let counted = client.ask(&["PUBSUB", "NUMSUB", CHANNEL]).await?;
     let Frame::Array(counted) = counted else { return Ok(()) };
@@ -180,6 +185,10 @@ async fn announce_until_agreed(
     let mut echoes = Vec::new();
     while heard.agreeing.len() < count {
         let Frame::Array(message) = listener.next(ANNOUNCE_TIMEOUT).await? else { continue };
+        // After a pause the Sentinels may have chosen another master, which this would take back.
+        if !may_act() {
+            break;
+        }
         let text = message.get(2).and_then(Frame::text).unwrap_or_default();
         let Some(hello) = Hello::parse(&String::from_utf8_lossy(text)) else { continue };
         if let Some(at) = echoes.iter().position(|echo| *echo == hello) {

@@ -267,7 +267,7 @@ pub(crate) async fn serve(
     };
     tokio::select! {
         _ = stopped.wait_for(|stop| *stop) => {}
-        () = events::broadcast_events(feed, Arc::clone(&context.published), context.events.clone()) => {}
+        () = events::broadcast_events(feed, &context) => {}
         () = learn => {}
     }
     let _ = ended.await;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use failover_core::addr::Addr;
 use failover_core::event::{Answer, GroupSpec, RefusalCode, Request, SWITCHOVER_TIMEOUT, Tunable};
 use failover_core::node::GroupName;
-use failover_core::view::{GroupView, State, StatusView};
+use failover_core::view::{GroupView, InstanceView, State, StatusView};
 use tokio::time::timeout;
 
 use super::groups::{no_such_master, replicas_of};
@@ -51,7 +51,7 @@ pub(super) async fn failover(
         }
     };
     // A task of its own, so that it continues when the client disconnects.
-    let work = tokio::spawn({
+    let mut work = tokio::spawn({
         let context = Arc::clone(context);
         async move {
             let limit = ANSWER_TIMEOUT + extra_timeout(&request);
@@ -62,7 +62,12 @@ pub(super) async fn failover(
             answer
         }
     });
-    match timeout(FAILOVER_REPLY_TIMEOUT, work).await {
+    let mut answer = timeout(FAILOVER_REPLY_TIMEOUT, &mut work).await;
+    if answer.is_err() && context.published.leader().is_none() {
+        // Nothing has begun, and the refusal comes only after a wait for a leader.
+        answer = Ok(work.await);
+    }
+    match answer {
         Ok(Ok(Some(Answer::Refused { code: RefusalCode::Busy, .. }))) => in_progress(),
         Ok(Ok(Some(Answer::Refused { message, .. }))) => refused(&message),
         Ok(_) | Err(_) => ClientReply::ok(),
@@ -93,7 +98,10 @@ pub(super) async fn monitor(context: &SentinelState, args: &[Bytes]) -> ClientRe
     context.removals.mark_added(&name);
     match context.published.named(name.as_str()) {
         Some(group) if context.removals.is_hidden(&name) => {
-            if group.master == master && context.removals.cancel(&name) {
+            // A playbook still has the first master after a failover. If that is down, nobody has promoted it.
+            let is_down = |one: &InstanceView| one.addr == master && one.state == State::Down;
+            let is_same = group.master == master || group.instances.iter().any(is_down);
+            if is_same && context.removals.cancel(&name) {
                 return set_quorum(context, &name, quorum).await;
             }
             // It is too late, or the master was changed by somebody else in between, as codis does: start again.

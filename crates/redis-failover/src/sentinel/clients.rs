@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use failover_core::time::Time;
 use tokio::sync::Notify;
 
+use super::login::DEFAULT_USER;
 use super::reply::Proto;
 use crate::mutex::lock;
 
@@ -40,6 +41,7 @@ pub(super) struct SentinelClient {
 #[derive(Clone, Debug)]
 pub(super) struct ClientDetails {
     pub(super) name: String,
+    pub(super) user: Arc<str>,
     pub(super) library: String,
     pub(super) library_version: String,
     pub(super) proto: Proto,
@@ -67,6 +69,7 @@ impl Clients {
         all.last_id += 1;
         let details = ClientDetails {
             name: String::new(),
+            user: DEFAULT_USER.into(),
             library: String::new(),
             library_version: String::new(),
             proto: Proto::default(),
@@ -120,7 +123,7 @@ impl SentinelClient {
         let mut line = format!("id={} addr={} laddr={}", self.id, self.addr, self.local_addr);
         let _ = write!(
             line,
-            " name={} age={} idle={} flags={flags} db=0 sub={} psub={} cmd={} user=default redir=-1 resp={proto} \
+            " name={} age={} idle={} flags={flags} db=0 sub={} psub={} cmd={} user={} redir=-1 resp={proto} \
              lib-name={} lib-ver={}",
             details.name,
             now.since(self.since).as_secs(),
@@ -128,6 +131,7 @@ impl SentinelClient {
             details.channels,
             details.patterns,
             details.command,
+            details.user,
             details.library,
             details.library_version,
         );

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use failover_core::time::Time;
 
 use super::clients::SentinelClient;
+use super::login::DEFAULT_USER;
 use super::reply::{ClientReply, Proto};
 use super::request::text;
 use super::session::Session;
@@ -45,7 +46,7 @@ pub(super) async fn answer(session: &mut Session, name: &str, args: &[Bytes]) ->
         "hello" => hello(session, args).await,
         "auth" => match log_in(session, args).await {
             Ok(caller) => {
-                session.caller = caller;
+                session.set_caller(caller);
                 ClientReply::ok()
             }
             Err(refusal) => refusal,
@@ -150,7 +151,8 @@ async fn hello(session: &mut Session, args: &[Bytes]) -> ClientReply {
         ("mode", ClientReply::text("sentinel")),
         ("modules", ClientReply::Array(Vec::new())),
     ];
-    (session.proto, session.caller) = (proto, caller);
+    session.proto = proto;
+    session.set_caller(caller);
     ClientReply::Map(
         fields.into_iter().map(|(name, value)| (ClientReply::text(name), value)).collect(),
     )
@@ -247,8 +249,16 @@ fn kill(session: &mut Session, args: &[Bytes], now: Time) -> ClientReply {
             (wanted, false)
         }
     };
+    let clients = session.context.clients.all();
+    // A user whose token was removed is still known by its connections.
+    let is_known = |user: &&String| {
+        *user == DEFAULT_USER || clients.iter().any(|client| **user == *client.details().user)
+    };
+    if let Some(user) = wanted.user.as_ref().filter(|user| !is_known(user)) {
+        return ClientReply::error(format!("ERR No such user '{user}'"));
+    }
     let mut killed = 0;
-    for client in session.context.clients.all().iter().filter(|client| wanted.matches(client)) {
+    for client in clients.iter().filter(|client| wanted.matches(client)) {
         killed += 1;
         if client.id == session.client().id {
             // Close the connection after the reply.
@@ -270,6 +280,7 @@ struct ClientFilter {
     ids: Vec<i64>,
     addr: Option<String>,
     local_addr: Option<String>,
+    user: Option<String>,
     subscribed: Option<bool>,
     /// Only connections that were opened before this time.
     before: Option<Time>,
@@ -294,9 +305,9 @@ impl ClientFilter {
                 "master" | "primary" | "slave" | "replica" => Self { matches_none: true, ..self },
                 _ => return Err(ClientReply::error(format!("ERR Unknown client type '{value}'"))),
             },
-            "user" if value == "default" => self,
-            "user" => return Err(ClientReply::error(format!("ERR No such user '{value}'"))),
+            "user" => Self { user: Some(value), ..self },
             "maxage" => match value.parse() {
+                Ok(0) => return Err(ClientReply::error("ERR maxage should be greater than 0")),
                 Ok(secs) => Self { before: Some(now - Duration::from_secs(secs)), ..self },
                 Err(_) => {
                     return Err(ClientReply::error("ERR maxage is not an integer or out of range"));
@@ -314,6 +325,7 @@ impl ClientFilter {
             && (self.ids.is_empty() || self.ids.contains(&client.id))
             && self.addr.as_ref().is_none_or(|addr| *addr == client.addr.to_string())
             && self.local_addr.as_ref().is_none_or(|addr| *addr == client.local_addr.to_string())
+            && self.user.as_ref().is_none_or(|user| *user == *client.details().user)
             && self.subscribed.is_none_or(|wanted| wanted == client.is_subscribed())
             && self.before.is_none_or(|before| client.since <= before)
     }

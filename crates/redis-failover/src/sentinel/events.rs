@@ -14,12 +14,10 @@ use failover_core::node::{GroupName, NodeId};
 use failover_core::notice::What;
 use failover_core::record::Kind;
 use failover_core::view::{GroupView, State};
-use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep_until};
 
 use super::SentinelState;
 use crate::feed::{Feed, FeedItem};
-use crate::published::Published;
 
 /// One message to subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,11 +37,8 @@ struct HeldEvents {
 }
 
 /// Sends events to subscribers until the program stops.
-pub(super) async fn broadcast_events(
-    mut feed: Feed,
-    published: Arc<Published>,
-    events: broadcast::Sender<Arc<ChannelEvent>>,
-) {
+pub(super) async fn broadcast_events(mut feed: Feed, context: &SentinelState) {
+    let SentinelState { published, events, removals, .. } = context;
     let mut translator = EventTranslator::default();
     translator.catch_up(&feed.groups());
     // The state at the start is not an event.
@@ -69,6 +64,10 @@ pub(super) async fn broadcast_events(
                 }
                 Some(FeedItem::Notice(notice)) => {
                     let (name, what) = (&notice.group, &notice.what);
+                    if *what == What::GroupRemoved {
+                        // A new group may get this name, or have a master with this address.
+                        removals.unhide(name);
+                    }
                     let group = feed.group(name.as_str());
                     translator.translate(name, what, group.as_deref(), published.leader().as_ref());
                     if translator.is_master_down(name, what) {

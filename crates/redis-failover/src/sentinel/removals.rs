@@ -135,6 +135,10 @@ pub(super) fn begin(context: &Arc<SentinelState>, name: &GroupName) {
             if !context.removals.mark_final(&name, number) {
                 return;
             }
+            if context.published.named(name.as_str()).is_none() {
+                // The request would take the name for the address of another group's master.
+                return context.removals.unhide(&name);
+            }
             let request = Request::Remove(vec![name.to_string()]);
             match context.requests.ask_within(request, ANSWER_TIMEOUT).await {
                 Some(Answer::Done | Answer::Replaced(_)) => {

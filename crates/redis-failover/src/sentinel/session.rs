@@ -74,6 +74,11 @@ impl Session {
         &self.registration.client
     }
 
+    pub(super) fn set_caller(&mut self, caller: Caller) {
+        self.client().details().user = Arc::clone(&caller.name);
+        self.caller = caller;
+    }
+
     /// The name of the logged-in caller, if known.
     pub(super) fn name(&self) -> Option<String> {
         let name = &*self.caller.name;

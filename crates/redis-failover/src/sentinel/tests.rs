@@ -160,7 +160,7 @@ async fn sdown_of_a_master_is_published_with_the_new_master_or_after_a_delay() {
     }
     let mut told = context.events.subscribe();
     let feed = Feed::open(Arc::clone(&published), &notices);
-    let teller = tokio::spawn(events::broadcast_events(feed, published, context.events.clone()));
+    let teller = tokio::spawn(async move { events::broadcast_events(feed, &context).await });
     let tell = |name: &str, what: What| {
         let group = GroupName::new(name).expect("a name");
         let notice = Notice { at: Time::ZERO, group, what, sentence: String::new() };

@@ -1,6 +1,7 @@
 //! Clients, tools and playbooks of Redis Sentinel. The same dialogue runs against a real Sentinel
 //! and a node, and a real client's master is killed.
 
+mod changes;
 mod connections;
 mod handover;
 mod talk;

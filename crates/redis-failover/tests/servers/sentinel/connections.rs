@@ -29,6 +29,7 @@ fn clients_are_listed_and_closed() {
         assert_eq!(listed, names, "{request}: {lines}");
     }
     assert_eq!(operator.ask("CLIENT KILL MAXAGE 3600"), Said::Number("0".to_owned()));
+    assert!(format!("{:?}", operator.ask("CLIENT KILL MAXAGE 0")).contains("greater than 0"));
     assert_eq!(operator.ask("CLIENT KILL USER default"), Said::Number("1".to_owned()));
     assert!(listener.is_closed());
     assert_eq!(operator.ask("QUIT"), ok());
@@ -63,18 +64,4 @@ fn a_client_that_asks_too_much_is_refused_and_the_node_goes_on() {
         assert!(matches!(&said, Said::Line(line) if line.starts_with("-ERR")), "{said:?}");
     }
     assert_eq!(Talk::to(&addr).ask("PING"), Said::Line("+PONG".to_owned()));
-}
-
-#[test]
-fn a_group_is_renamed_by_removing_it_and_monitoring_its_master_again() {
-    let group = Group::start(ServerKind::Redis, 1);
-    let (daemon, addr) = node(&group);
-    let mut talk = Talk::to(&addr);
-    for (old, new) in [("cache", "a"), ("a", "b"), ("b", "cache")] {
-        assert_eq!(talk.ask(&format!("SENTINEL REMOVE {old}")), ok());
-        let monitor = format!("SENTINEL MONITOR {new} 127.0.0.1 {} 1", group.master.port());
-        assert_eq!(talk.ask(&monitor), ok());
-        daemon.wait_until_healthy(new, &group.addrs());
-        assert_eq!(daemon.group(old), None);
-    }
 }

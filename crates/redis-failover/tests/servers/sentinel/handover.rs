@@ -455,6 +455,35 @@ fn a_sentinel_learns_the_new_master_after_a_pause_and_a_password_change() {
     });
 }
 
+/// This test is the Sentinel. It is silent at first, so the node still waits for it when the group is paused.
+#[test]
+fn a_paused_node_does_not_take_back_the_failover_of_a_sentinel() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (node, _) = super::node(&group);
+    let (mut sentinel, mut asking) =
+        (Talk::to(&group.master.addr()), Talk::to(&group.master.addr()));
+    sentinel.ask("SUBSCRIBE __sentinel__:hello");
+    let mut wait_for_subscribers = |count: &str| {
+        wait_until(&format!("{count} listen"), PATIENCE, || {
+            let said = format!("{:?}", asking.ask("PUBSUB NUMSUB __sentinel__:hello"));
+            said.contains(&format!("Number({count:?})")).then_some(())
+        });
+    };
+    for change in ["pause", "resume"] {
+        assert_eq!(node.post(&format!("/v1/groups/cache/{change}"), "").status, 200);
+    }
+    wait_for_subscribers("2");
+    assert_eq!(node.post("/v1/groups/cache/pause", "").status, 200);
+    let hello = format!("127.0.0.1,1,id,7,cache,127.0.0.1,{},7", group.replicas[0].port());
+    group.master.cmd(&["PUBLISH", "__sentinel__:hello", &hello]);
+    wait_for_subscribers("1");
+    group.master.cmd(&["PUBLISH", "__sentinel__:hello", "end"]);
+    for expected in [&hello, "end"] {
+        let message = format!("{:?}", sentinel.next());
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
 #[test]
 fn users_of_the_file_do_not_lift_the_need_for_a_token() {
     let group = Group::start(ServerKind::Redis, 1);
@@ -476,6 +505,13 @@ fn users_of_the_file_do_not_lift_the_need_for_a_token() {
     talk.ask("AUTH ops 0123456789abcdef0123456789abcdef");
     talk.ask("SENTINEL REMOVE cache");
     node.wait_for_log(r#"ops sends SENTINEL REMOVE "cache""#, PATIENCE);
+
+    let mut other = Talk::to(&sentinel.addr());
+    other.ask("AUTH ops 0123456789abcdef0123456789abcdef");
+    assert!(talk.ask("CLIENT LIST").text().contains(" user=ops "));
+    for (user, count) in [("default", "0"), ("ops", "1")] {
+        assert_eq!(talk.ask(&format!("CLIENT KILL USER {user}")), Said::Number(count.to_owned()));
+    }
 }
 
 /// The master dies during the takeover.
