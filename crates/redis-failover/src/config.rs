@@ -47,7 +47,7 @@ pub(crate) use file::read as read_file;
 pub use front::FrontConfig;
 pub(crate) use given::Given;
 pub use hooks::{ScriptLimits, Scripts, WEBHOOKS_MAX, WebhookConfig};
-use invalid::{InvalidSetting, Table};
+use invalid::{InvalidSetting, RepeatedTable};
 pub use journal::JournalConfig;
 pub use listen::ListenAddr;
 pub(crate) use password::{Password, password_in, read_password};

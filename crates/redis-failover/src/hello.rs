@@ -86,52 +86,54 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
     let mut announcements = JoinSet::new();
     let permits = Arc::new(Semaphore::new(CONCURRENT_GROUPS_MAX));
     loop {
-        tokio::select! {
-                    Some(_) = announcements.join_next() => {}
-                    news = feed.next() => match news {
-                        None => return,
-                        Some(FeedItem::Missed) => {}
-                        Some(FeedItem::Notice(notice)) => {
-                            // A pause may have begun before the Sentinels were told.
-                            if !matches!(notice.what, What::MasterChanged { .. } | What::Resumed) {
-                                continue;
-                            }
-                            let leads = published.leader().as_ref() == Some(published.node());
-                            let after = if leads { LEADER_DELAY } else { FOLLOWER_DELAY };
-                            let (published, permits) = (Arc::clone(&published), Arc::clone(&permits));
-                            let login = logins.of(&notice.group);
-                            announcements.spawn(async move {
-                                sleep(after).await;
-                                let _permit = permits.acquire().await;
-                                let group = published.named(notice.group.as_str());
-                                // During a pause others may act, perhaps these Sentinels.
-                                let acts = |group: &Arc<GroupView>| {
-                                    let is_outdated = matches!(
-                                        &notice.what,
-                                        What::MasterChanged { new_master, .. } if *new_master != group.master
-                                    );
-                                    !is_outdated && group.status != StatusView::Paused
-                                };
-                                if let Some(group) = group.filter(&acts) {
-                                    let may_act = || published.named(group.name.as_str()).is_some_and(|now| acts(&now) && now.master == group.master);
-        announce_master(&group, login, &may_act).await;
-                                }
-                            });
-                        }
-                    }
-                }
+        let news = tokio::select! {
+            Some(_) = announcements.join_next() => continue,
+            news = feed.next() => news,
+        };
+        let notice = match news {
+            None => return,
+            Some(FeedItem::Missed) => continue,
+            Some(FeedItem::Notice(notice)) => notice,
+        };
+        // A pause may have begun before the Sentinels were told.
+        if !matches!(notice.what, What::MasterChanged { .. } | What::Resumed) {
+            continue;
+        }
+        let leads = published.leader().as_ref() == Some(published.node());
+        let after = if leads { LEADER_DELAY } else { FOLLOWER_DELAY };
+        let (published, permits) = (Arc::clone(&published), Arc::clone(&permits));
+        let login = logins.of(&notice.group);
+        announcements.spawn(async move {
+            sleep(after).await;
+            let _permit = permits.acquire().await;
+            let Some(group) = published.named(notice.group.as_str()) else { return };
+            let is_outdated = matches!(
+                &notice.what,
+                What::MasterChanged { new_master, .. } if *new_master != group.master
+            );
+            if !is_outdated && may_announce(&published, &group) {
+                announce_master(&published, &group, login).await;
+            }
+        });
     }
 }
 
-async fn announce_master(group: &GroupView, login: Login, may_act: &(dyn Fn() -> bool + Sync)) {
+/// Whether the group still has this master, and is not paused. During a pause others may act, perhaps these Sentinels.
+fn may_announce(published: &Published, group: &GroupView) -> bool {
+    let now = published.named(group.name.as_str());
+    now.is_some_and(|now| now.master == group.master && now.status != StatusView::Paused)
+}
+
+async fn announce_master(published: &Published, group: &GroupView, login: Login) {
     let GroupView { name, master, .. } = group;
     let mut heard = Announcements::default();
     let result =
-        timeout(ANNOUNCE_TIMEOUT, announce_until_agreed(group, login, may_act, &mut heard)).await;
-    if !may_act() {
+        timeout(ANNOUNCE_TIMEOUT, announce_until_agreed(published, group, login, &mut heard)).await;
+    if !may_announce(published, group) {
         return;
     }
     let Announcements { notified, stale, has_subscribers, .. } = heard;
+    let count = counted(stale.len(), "running Sentinel");
     match result {
         Ok(Err(why)) if notified.is_empty() && has_subscribers => {
             tracing::warn!(group = %name, "running Sentinels may not know the new master {master}, because their announcements cannot be read: {why}");
@@ -145,10 +147,10 @@ async fn announce_master(group: &GroupView, login: Login, may_act: &(dyn Fn() ->
             tracing::info!(group = %name, "running Sentinels were told about the new master {master}");
         }
         Ok(Err(why)) => {
-            tracing::warn!(group = %name, "a master other than {master} is reported by {}, which could not be updated: {why}", counted(stale.len(), "running Sentinel"));
+            tracing::warn!(group = %name, "a master other than {master} is reported by {count}, which could not be updated: {why}");
         }
         Ok(Ok(())) | Err(_) => {
-            tracing::warn!(group = %name, "a master other than {master} is reported by {}: stop the Sentinels", counted(stale.len(), "running Sentinel"));
+            tracing::warn!(group = %name, "a master other than {master} is reported by {count}: stop the Sentinels");
         }
     }
 }
@@ -167,9 +169,9 @@ struct Announcements {
 /// Returns when the number of Sentinels that announce the master equals the number of subscribers. Other subscribers
 /// may never announce anything.
 async fn announce_until_agreed(
+    published: &Published,
     group: &GroupView,
     mut login: Login,
-    may_act: &(dyn Fn() -> bool + Sync),
     heard: &mut Announcements,
 ) -> Result<(), Unanswered> {
     let master = &group.master;
@@ -186,7 +188,7 @@ async fn announce_until_agreed(
     while heard.agreeing.len() < count {
         let Frame::Array(message) = listener.next(ANNOUNCE_TIMEOUT).await? else { continue };
         // After a pause the Sentinels may have chosen another master, which this would take back.
-        if !may_act() {
+        if !may_announce(published, group) {
             break;
         }
         let text = message.get(2).and_then(Frame::text).unwrap_or_default();

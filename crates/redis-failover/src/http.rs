@@ -77,8 +77,8 @@ const HISTORY_LIMIT_MAX: usize = 1000;
 const HISTORY_LIMIT: usize = 100;
 /// Maximum number of problems in a health response. Further problems are only counted.
 const HEALTH_PROBLEMS_MAX: usize = 100;
-/// Maximum number of responses covering all groups that are built at the same time. They are expensive,
-/// and must not take processor time from the loop.
+/// Maximum number of responses covering all groups that are built at the same time. They are expensive, and must not take
+/// processor time from the loop.
 const LISTS_AT_ONCE_MAX: usize = 1;
 /// A node's data is stale if the node has not heard from the others for this long.
 const STALE_MAX: Duration = Duration::from_secs(3);

@@ -117,7 +117,7 @@ impl Import {
                 biased;
                 Ok(()) = &mut interrupted => {
                     let name = &group.monitored.name;
-                    let why = format!("interrupted at {name}; the groups before it are imported: run the command again for the rest");
+                    let why = format!("interrupted at {name}; the groups before it are imported: run the command again");
                     return Err(Failure::new(Exit::Unknown, why));
                 }
                 is_ready = self.register(group) => is_ready?,

@@ -6,8 +6,8 @@ use failover_core::addr::Addr;
 use failover_core::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MAX, Policy};
 
 use super::{
-    BrokerKind, Config, FAILOVER_TIMEOUT_MAX, InvalidSetting, SavedState, Table, check_group_name,
-    raft,
+    BrokerKind, Config, FAILOVER_TIMEOUT_MAX, InvalidSetting, RepeatedTable, SavedState,
+    check_group_name, raft,
 };
 
 impl Config {
@@ -110,7 +110,7 @@ impl Config {
             // A group without a name has that of its master.
             let problem = |key, why: String| {
                 InvalidSetting::new(&[key, "master"], format!("group \"{name}\": {why}"))
-                    .within(Table::Group(index))
+                    .within(RepeatedTable::Group(index))
             };
             check_group_name(name).map_err(|why| problem("name", why))?;
             if !names.insert(name.clone()) {
@@ -147,7 +147,7 @@ impl Config {
                          \"{owner}\""
                     ),
                 )
-                .within(Table::Group(index)));
+                .within(RepeatedTable::Group(index)));
             }
         }
         Ok(())

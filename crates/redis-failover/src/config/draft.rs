@@ -8,10 +8,10 @@ use super::given::{Given, GivenFile, GivenFront, GivenGroup, GivenWebhook};
 use super::sentinel::SentinelFile;
 use super::settings::Set;
 use super::value::ValueError;
-use super::{BrokerKind, Config, ConfigError, GroupConfig, InvalidSetting, Origin, Table};
+use super::{BrokerKind, Config, ConfigError, GroupConfig, InvalidSetting, Origin, RepeatedTable};
 
 /// Where the settings of a table were written, and where it begins.
-type TableOrigins = BTreeMap<Table, (BTreeMap<&'static str, Origin>, Origin)>;
+type TableOrigins = BTreeMap<RepeatedTable, (BTreeMap<&'static str, Origin>, Origin)>;
 
 /// The settings while the sources are read.
 #[derive(Default)]
@@ -40,7 +40,8 @@ impl Draft {
         self.groups.extend(file.groups);
         self.webhooks.extend(file.webhooks);
         for GivenFront { origin, front } in file.fronts {
-            self.tables.insert(Table::Front(self.config.fronts.len()), (BTreeMap::new(), origin));
+            self.tables
+                .insert(RepeatedTable::Front(self.config.fronts.len()), (BTreeMap::new(), origin));
             self.config.fronts.push(front);
         }
         Ok(())
@@ -78,8 +79,10 @@ impl Draft {
         self.config.cluster_secret = self.deferred.secret.read("secret", origin)?;
         for GivenWebhook { origin, mut webhook, secret } in std::mem::take(&mut self.webhooks) {
             webhook.secret = secret.read("secret", Some(&origin))?;
-            self.tables
-                .insert(Table::Webhook(self.config.webhooks.len()), (BTreeMap::new(), origin));
+            self.tables.insert(
+                RepeatedTable::Webhook(self.config.webhooks.len()),
+                (BTreeMap::new(), origin),
+            );
             self.config.webhooks.push(webhook);
         }
         let origin = |key| self.origins.get(key);
@@ -91,7 +94,8 @@ impl Draft {
         for group in std::mem::take(&mut self.groups) {
             let (group, its_origins, origin) =
                 group.build(&self.config, &self.login, &self.origins)?;
-            self.tables.insert(Table::Group(self.config.groups.len()), (its_origins, origin));
+            self.tables
+                .insert(RepeatedTable::Group(self.config.groups.len()), (its_origins, origin));
             self.config.groups.push(group);
         }
         match self.config.check().and_then(|()| self.config.check_command_timeouts()) {

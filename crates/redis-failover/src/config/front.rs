@@ -5,7 +5,7 @@ use std::time::Duration;
 use failover_front::{Role, Settings};
 
 use super::value::{Value, ValueError, store};
-use super::{Config, InvalidSetting, ListenAddr, Table, check_group_name};
+use super::{Config, InvalidSetting, ListenAddr, RepeatedTable, check_group_name};
 
 /// Upper limit of the hold time. No client waits longer for a reply.
 const HOLD_MAX: Duration = Duration::from_secs(3600);
@@ -73,7 +73,9 @@ impl FrontConfig {
 impl Config {
     pub(super) fn check_fronts(&self) -> Result<(), InvalidSetting> {
         for (index, front) in self.fronts.iter().enumerate() {
-            let fail = |message| Err(InvalidSetting::new(&[], message).within(Table::Front(index)));
+            let fail = |message| {
+                Err(InvalidSetting::new(&[], message).within(RepeatedTable::Front(index)))
+            };
             let listen = &front.listen;
             if let Err(why) = front.check() {
                 return fail(format!("the front at {listen}: {why}"));

@@ -9,7 +9,7 @@ use failover_core::policy::GROUP_NAME_BYTES_MAX;
 use failover_core::record::HookEvent;
 use secrecy::{ExposeSecret, SecretString};
 
-use super::{Config, InvalidSetting, Table};
+use super::{Config, InvalidSetting, RepeatedTable};
 
 /// Maximum number of webhooks of a node.
 pub const WEBHOOKS_MAX: usize = 64;
@@ -136,7 +136,7 @@ impl Config {
             let Some(scripts) = &group.scripts else { continue };
             scripts.check().map_err(|(key, message)| {
                 InvalidSetting::new(&[key], format!("group \"{}\": {message}", group.name))
-                    .within(Table::Group(index))
+                    .within(RepeatedTable::Group(index))
             })?;
         }
         let limits = &self.script_limits;
@@ -164,7 +164,7 @@ impl Config {
         for (index, webhook) in self.webhooks.iter().enumerate() {
             let checked = webhook.check(&self.webhooks[..index]);
             checked.map_err(|message| {
-                InvalidSetting::new(&[], message).within(Table::Webhook(index))
+                InvalidSetting::new(&[], message).within(RepeatedTable::Webhook(index))
             })?;
         }
         Ok(())

@@ -4,14 +4,14 @@ use super::Setting;
 
 /// A validation error. Its table and its settings give its position.
 pub(crate) struct InvalidSetting {
-    pub(super) table: Option<Table>,
+    pub(super) table: Option<RepeatedTable>,
     pub(super) keys: Vec<&'static str>,
     pub(crate) message: String,
 }
 
 /// One of the tables that a file may have several times, by its index in the configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Table {
+pub(super) enum RepeatedTable {
     Group(usize),
     Webhook(usize),
     Front(usize),
@@ -22,7 +22,7 @@ impl InvalidSetting {
         Self { table: None, keys: keys.to_vec(), message: message.into() }
     }
 
-    pub(super) fn within(self, table: impl Into<Option<Table>>) -> Self {
+    pub(super) fn within(self, table: impl Into<Option<RepeatedTable>>) -> Self {
         Self { table: table.into(), ..self }
     }
 
@@ -33,7 +33,7 @@ impl InvalidSetting {
             .split(|c| !is_word(c))
             .filter_map(|word| Setting::of_key(word).map(|setting| setting.key))
             .collect();
-        Self { table: group.map(Table::Group), keys, message }
+        Self { table: group.map(RepeatedTable::Group), keys, message }
     }
 
     pub(super) fn of_masters(message: String) -> Self {

@@ -61,7 +61,7 @@ impl RaftConfig {
         (!self.cluster.is_empty()).then_some(all.len())
     }
 
-    /// `may_be_reached`: other hosts may reach the address, because the nodes have a secret or need none.
+    /// `allows_remote_addr`: other hosts may reach the address, because the nodes have a secret or need none.
     pub(super) fn check(&self, allows_remote_addr: bool) -> Result<(), InvalidSetting> {
         let Some(addr) = &self.addr else {
             return Err(InvalidSetting::new(

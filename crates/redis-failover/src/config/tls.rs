@@ -1,6 +1,6 @@
 //! Whether the settings for TLS fit together, and their files can be used.
 
-use super::{Config, Credentials, InvalidSetting, ListenAddr, Table};
+use super::{Config, Credentials, InvalidSetting, ListenAddr, RepeatedTable};
 use crate::tls::{Certificates, ListenTlsConfig, Tls};
 use crate::watched_files::FileFault;
 
@@ -50,7 +50,7 @@ impl Config {
             let Some(tls) = tls else { continue };
             Tls::new(tls).map_err(|fault| {
                 InvalidSetting::new(&[fault.key, "redis_tls"], fault.message)
-                    .within(group.map(Table::Group))
+                    .within(group.map(RepeatedTable::Group))
             })?;
         }
         Ok(())

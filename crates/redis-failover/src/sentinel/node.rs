@@ -147,7 +147,7 @@ fn config(context: &SentinelState, args: &[Bytes]) -> ClientReply {
             let name = text(name);
             match fields.iter().any(|(known, _)| name.eq_ignore_ascii_case(known)) {
                 true => ClientReply::error(format!(
-                    "ERR {name} cannot be changed here: it follows from sentinel_announce_addr and the other sentinel_ settings of this node"
+                    "ERR {name} cannot be changed here: set sentinel_announce_addr or another setting, and restart this node"
                 )),
                 false => ClientReply::error(format!(
                     "ERR Invalid argument '{name}' to SENTINEL CONFIG SET"

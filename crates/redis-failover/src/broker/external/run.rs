@@ -47,7 +47,6 @@ struct LastingState {
     leadership: Leadership,
     voters: Vec<NodeId>,
     absent: MissingMembers,
-    /// The last problem that was logged, and when.
     problem_log: RepeatedMessage,
     /// Whether this node has been a member in this run. A member that was removed must not add itself again.
     joined: bool,

@@ -115,7 +115,6 @@ pub(super) fn not_eligible(case: &Case<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let told = |replica: &&InstanceView| case.answered().any(|(addr, _)| *addr == replica.addr);
-
     let find = |replica: &InstanceView| {
         let why = replica.not_eligible_because.as_deref()?;
         Some(Finding::warning(
