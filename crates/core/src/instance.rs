@@ -279,17 +279,22 @@ impl Facts {
 
     /// Whether a later reading differs in nothing but ages, counts and offsets that grow.
     pub fn same_standing(&self, other: &Self) -> bool {
+        self.same_replication(other)
+            && self.priority == other.priority
+            && self.fence == other.fence
+            && self.is_full() == other.is_full()
+            && self.memory.map(Memory::roughly) == other.memory.map(Memory::roughly)
+    }
+
+    /// Whether a later reading shows the same process in the same role, with the same links and data.
+    pub(crate) fn same_replication(&self, other: &Self) -> bool {
         self.role.same_standing(&other.role)
             && self.run_id == other.run_id
             && self.replication_id == other.replication_id
-            && self.priority == other.priority
             && self.flavor == other.flavor
-            && self.fence == other.fence
             && self.read_only == other.read_only
             && self.log_is_empty == other.log_is_empty
             && self.is_clustered == other.is_clustered
-            && self.is_full() == other.is_full()
-            && self.memory.map(Memory::roughly) == other.memory.map(Memory::roughly)
             && !other.lacks_writes_of(self)
     }
 

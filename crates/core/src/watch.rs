@@ -360,7 +360,8 @@ impl Watch {
             self.schedule.reconnect_now(now);
         }
         let changed = before.is_none_or(|before| !before.same_standing(&facts));
-        if changed {
+        // Waits count from this time. They would never end if the memory use of a busy server restarted them.
+        if before.is_none_or(|before| !before.same_replication(&facts)) {
             self.standing_since = now;
         }
         if before.is_none_or(|before| before.follows() != facts.follows()) {

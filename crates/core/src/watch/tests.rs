@@ -1,5 +1,5 @@
 use super::*;
-use crate::instance::Link;
+use crate::instance::{Fence, Link, Memory, MinReplicas};
 use crate::limits::DENSE_INSTANCES_MAX;
 use crate::sample::{addr, at, master, replica, reply};
 use crate::schedule::UNANSWERED_MAX;
@@ -498,4 +498,17 @@ fn the_key_count_in_an_overtaken_answer_is_kept_if_it_is_of_the_same_data() {
     assert_eq!(count_after(|_| ()), Some(7));
     assert_eq!(count_after(|late| late.run_id = Some("earlier".into())), None);
     assert_eq!(count_after(|late| late.replication_id = Some(crate::sample::id("earlier"))), None);
+}
+
+#[test]
+fn memory_use_and_settings_are_news_but_no_change_of_role() {
+    let mut watch = heard();
+    let memory = Some(Memory { used: 1000, max: 0, evicts: false });
+    let fence = Some(Fence { set: MinReplicas { to_write: 1, max_lag_secs: 10 }, online: 1 });
+    assert!(watch.read(at(10), Facts { memory, ..master(at(10)) }));
+    assert!(watch.read(at(20), Facts { fence, ..master(at(20)) }));
+    assert_eq!(watch.standing_since(), at(1));
+    assert!(watch.read(at(30), replica(at(30), &addr(2), Link::Syncing)));
+    assert!(watch.read(at(40), Facts { priority: 1, ..replica(at(40), &addr(2), Link::Syncing) }));
+    assert_eq!(watch.standing_since(), at(30));
 }

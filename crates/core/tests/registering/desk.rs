@@ -8,7 +8,7 @@ pub(crate) use failover_core::action::Action;
 pub(crate) use failover_core::addr::Addr;
 pub(crate) use failover_core::event::{Answer, Event, GroupSpec, Health, Probed, Request};
 pub(crate) use failover_core::fleet::{Fleet, Policies};
-pub(crate) use failover_core::instance::{Facts, Flavor, Link, ReplicationId, Role};
+pub(crate) use failover_core::instance::{Facts, Flavor, Link, Memory, ReplicationId, Role};
 pub(crate) use failover_core::node::{GroupName, Leadership, NodeId, Token};
 pub(crate) use failover_core::policy::{
     FIRST_LOOK_PATIENCE, FIRST_LOOKS_MAX, LOST_LOOKS_PER_SECOND_MAX, Room,
@@ -30,6 +30,8 @@ pub(crate) struct Desk {
     /// The number of keys of each server that reports it.
     pub(crate) keys: BTreeMap<Addr, u64>,
     pub(crate) flavor: Flavor,
+    /// The memory use of every server doubles or halves between two answers.
+    pub(crate) has_unsteady_memory: bool,
     /// The servers that accept only the login of one group.
     pub(crate) logins: BTreeMap<Addr, &'static str>,
     /// The result of probing an address at which no server runs.
@@ -86,6 +88,7 @@ impl Desk {
             run_ids: BTreeMap::new(),
             keys: BTreeMap::new(),
             flavor: Flavor::Redis,
+            has_unsteady_memory: false,
             logins: BTreeMap::new(),
             without_server: Probed::Refused,
             answers: Vec::new(),
@@ -169,6 +172,7 @@ impl Desk {
         let socket = self.sockets.get(&addr).unwrap_or(&addr);
         let server = if self.servers.contains_key(&addr) { &addr } else { socket };
         let run_id = self.run_ids.get(server).cloned().unwrap_or_else(|| server.to_string());
+        let memory = Memory { used: 1000 << (seq % 2), max: 0, evicts: false };
         let outcome = match self.servers.get(server) {
             None => self.without_server.clone(),
             Some(_) if self.logins.get(server).is_some_and(|of| *of != group.as_str()) => {
@@ -202,7 +206,7 @@ impl Desk {
                     fence: None,
                     read_only: false,
                     log_is_empty: false,
-                    memory: None,
+                    memory: self.has_unsteady_memory.then_some(memory),
                     is_clustered: false,
                     backlog_from: None,
                 })),

@@ -234,3 +234,20 @@ fn a_replica_that_came_by_the_outdated_name_of_another_groups_master_is_not_take
     desk.pass(60_000);
     assert_eq!(desk.hosts(), ["10.0.0.3", "a 10.0.0.1", "b 10.0.0.2"], "it is in the first group");
 }
+
+#[test]
+fn a_replica_whose_name_for_the_master_fails_gets_the_address_although_memory_use_changes() {
+    let mut desk = Desk::new(&[]);
+    desk.has_unsteady_memory = true;
+    desk.servers.extend([(addr(1), master_of(&[2])), (addr(2), replica_of_name("old"))]);
+    desk.ask(Request::Add(specs(&[1])));
+    desk.pass(3000);
+    let link = Link::Down { since_secs: Some(0) };
+    let replica = Role::Replica { master: on_host("old"), link };
+    desk.servers.extend([(addr(1), master_of(&[])), (addr(2), replica)]);
+    desk.commanded = Some(Vec::new());
+    desk.pass(55_000);
+    assert_eq!(desk.commanded, Some(vec![]));
+    desk.pass(10_000);
+    assert_eq!(desk.commanded.expect("it was set").first(), Some(&2));
+}
