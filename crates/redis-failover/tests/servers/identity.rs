@@ -308,7 +308,10 @@ fn a_restarted_node_does_not_take_a_replica_for_the_master_whose_address_it_has(
     let (name, dir) = (format!("a:{PORT}"), tempfile::tempdir().expect("a directory"));
     let store = format!("-raft_data_dir={}", dir.path().display());
     let start = || guard_with(here, &name, &["-raft_addr=127.0.0.1:12000", &store]);
-    start().wait_for(&name, PATIENCE, |view| view["successor"].is_string());
+    let mut daemon = start();
+    daemon.wait_for(&name, PATIENCE, |view| view["successor"].is_string());
+    // After a crash in the moment of a commit, the node would probe before it knows the replica again.
+    daemon.stop();
     drop((master, replica));
     let replica = Server::start(ServerKind::Redis, &following(first));
     for _ in 0..3 {
