@@ -53,7 +53,7 @@ pub struct Watch {
     returned: bool,
     /// The last absence of the instance, and how it ended.
     absence: Absence,
-    /// Since when the instance has been seen in its current role without interruption.
+    /// Since when the instance has been seen with its current role, links and history without interruption.
     standing_since: Time,
     /// Since when the instance has been a master, or has followed its current master.
     follows_since: Time,

@@ -81,7 +81,8 @@ impl Watch {
         self.absence.comeback()
     }
 
-    /// Since when the instance has been seen in its current role without interruption.
+    /// Since when the instance has been seen with its current role, links and history without interruption. The links of a
+    /// master are its replicas.
     pub fn standing_since(&self) -> Time {
         self.standing_since
     }

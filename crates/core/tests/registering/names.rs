@@ -236,18 +236,22 @@ fn a_replica_that_came_by_the_outdated_name_of_another_groups_master_is_not_take
 }
 
 #[test]
-fn a_replica_whose_name_for_the_master_fails_gets_the_address_although_memory_use_changes() {
-    let mut desk = Desk::new(&[]);
-    desk.has_unsteady_memory = true;
-    desk.servers.extend([(addr(1), master_of(&[2])), (addr(2), replica_of_name("old"))]);
-    desk.ask(Request::Add(specs(&[1])));
-    desk.pass(3000);
-    let link = Link::Down { since_secs: Some(0) };
-    let replica = Role::Replica { master: on_host("old"), link };
-    desk.servers.extend([(addr(1), master_of(&[])), (addr(2), replica)]);
-    desk.commanded = Some(Vec::new());
-    desk.pass(55_000);
-    assert_eq!(desk.commanded, Some(vec![]));
-    desk.pass(10_000);
-    assert_eq!(desk.commanded.expect("it was set").first(), Some(&2));
+fn a_replica_whose_name_for_the_master_fails_gets_the_address_although_the_master_is_busy() {
+    for (has_unsteady_memory, lists) in [(true, [&[3][..], &[3]]), (false, [&[3], &[]])] {
+        let mut desk = Desk::new(&[(1, master_of(&[2, 3])), (3, replica_of(1))]);
+        desk.has_unsteady_memory = has_unsteady_memory;
+        desk.servers.insert(addr(2), replica_of_name("old"));
+        desk.ask(Request::Add(specs(&[1])));
+        desk.pass(3000);
+        let link = Link::Down { since_secs: Some(0) };
+        desk.servers.insert(addr(2), Role::Replica { master: on_host("old"), link });
+        desk.commanded = Some(Vec::new());
+        for listed in lists.iter().cycle().take(55) {
+            desk.servers.insert(addr(1), master_of(listed));
+            desk.pass(1000);
+        }
+        assert_eq!(desk.commanded, Some(vec![]));
+        desk.pass(10_000);
+        assert_eq!(desk.commanded.expect("it was set").first(), Some(&2), "{lists:?}");
+    }
 }

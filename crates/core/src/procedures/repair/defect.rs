@@ -206,9 +206,10 @@ fn follows_member(see: &See<'_>, addr: &Addr, of: &Addr) -> Defect {
 
 /// Whether a replica has had no link for so long that its configured master address is not expected to work.
 fn is_without_link(see: &See<'_>, watch: &Watch, facts: &Facts) -> bool {
-    let is_long =
-        |watch: &Watch| watch.standing_since() + see.policy.link_timeout <= facts.asked_at;
-    !facts.link_up() && !facts.is_syncing() && is_long(watch) && see.master().is_some_and(is_long)
+    let Some(master) = see.master() else { return false };
+    // The standing of the master also changes when another replica comes or goes.
+    let since = watch.standing_since().max(master.follows_since()).max(master.process_since());
+    !facts.link_up() && !facts.is_syncing() && since + see.policy.link_timeout <= facts.asked_at
 }
 
 fn pointed_away(addr: &Addr, of: &Addr) -> Defect {
