@@ -59,6 +59,18 @@ fn an_instance_that_cannot_be_reached_when_its_group_is_removed_is_named() {
 }
 
 #[test]
+fn the_warning_does_not_say_that_a_setting_remains_as_it_was_before() {
+    let mut desk = Desk::fenced(2);
+    (desk.server(3).set, desk.server(3).fence_refusal) = (Some(FORMER), Some("-NOPERM"));
+    desk.pass(3_000);
+    desk.kill(3);
+    assert_eq!(desk.ask(Request::Remove(vec![addr(1).to_string()])), Answer::Done);
+    desk.pass(12_000);
+    let is_vague = |told: &String| told.contains("remains what the program set it to, and was 0");
+    assert!(desk.told.iter().any(is_vague), "{:?}", desk.told);
+}
+
+#[test]
 fn a_server_that_refuses_its_setting_back_does_not_hold_up_a_removal() {
     let mut desk = Desk::fenced(2);
     desk.server(2).fence_refusal = Some("-NOPERM");

@@ -203,10 +203,13 @@ fn the_most_advanced_replica_wins_over_a_better_priority() {
             // did reach it.
             daemon.freeze();
             group.replicas[0].stop();
-            let fill =
-                "for i = 1, 40 do redis.call('SET', 'fill:' .. i, string.rep('x', 1000000)) end";
+            let fill = "local value = string.rep('x', 1000000) \
+                        for i = 1, 40 do redis.call('SET', 'fill:' .. i, value) end";
             // Its answer may take longer than the rig waits.
             let _ = group.master.try_cmd(&["EVAL", fill, "0"]);
+            wait_until("the script has ended", PATIENCE, || {
+                group.master.try_cmd(&["STRLEN", "fill:40"]).ok().filter(|len| len == "1000000")
+            });
             let offset = group.master.offset();
             wait_until("the other replica has it all", PATIENCE, || {
                 (group.replicas[1].offset() >= offset).then_some(())

@@ -297,7 +297,8 @@ fn removing_a_group_skips_unreachable_servers_and_it_can_be_added_again() {
     daemon.wait_for_log("is no longer monitored", PATIENCE);
     wait_for_setting(&group.replicas[1], (0, 10));
     wait_for_setting(&group.master, (0, 10));
-    assert!(daemon.log().contains("remains 1, and was 0 before"), "{}", daemon.log());
+    // Its last known value may be 0, because it executed the first removal's command late.
+    assert!(daemon.log().contains(", and was 0 before; restore"), "{}", daemon.log());
 }
 
 #[test]

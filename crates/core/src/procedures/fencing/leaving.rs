@@ -53,6 +53,8 @@ impl Fences {
         }
         for (addr, fenced) in left {
             let fence = see.watches.facts(addr).and_then(|facts| facts.fence);
+            // A command to set it may have arrived after the last reading.
+            let fence = fence.filter(|fence| fence.set != fenced.former);
             let stays = fence.map_or("what the program set it to".to_owned(), |fence| {
                 fence.set.to_write.to_string()
             });
