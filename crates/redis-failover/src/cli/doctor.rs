@@ -16,7 +16,7 @@ use super::login::NodeLogin;
 use super::node_answer::NodeAnswer;
 use super::nodes::{self, Nodes, segment};
 use super::output::{self, Output, clean};
-use super::{Environment, Parsed};
+use super::{Environment, Failure, Parsed};
 use crate::config::{ConfigError, Origin};
 
 const ADDR: &str = "addr";
@@ -136,8 +136,8 @@ impl Doctor {
         let names = match &self.group {
             Some(group) => vec![group.clone()],
             None => {
-                let answer =
-                    self.nodes.get("/v1/groups").await.map_err(|failure| failure.message)?;
+                let answer = self.nodes.get("/v1/groups").await;
+                let answer = answer.map_err(|failure| self.explain(failure, &mut say))?;
                 let ListedGroups { node, leader, groups } =
                     answer.read().map_err(|failure| failure.message)?;
                 if groups.is_empty() && leader.is_none() {
@@ -169,7 +169,7 @@ impl Doctor {
                         found = Found::Something;
                     }
                 }
-                Err(why) => failed.push(why),
+                Err(failure) => failed.push(self.explain(failure, &mut say)),
             }
         }
         match failed.as_slice() {
@@ -183,10 +183,18 @@ impl Doctor {
         }
     }
 
-    async fn report(&self, group: &str) -> Result<(Report, NodeAnswer), String> {
+    async fn report(&self, group: &str) -> Result<(Report, NodeAnswer), Failure> {
         let path = format!("/v1/groups/{}/doctor", segment(group));
-        let answer = self.nodes.ask(&Method::GET, &path, None, ANSWER_TIMEOUT).await;
-        answer.and_then(|answer| Ok((answer.read()?, answer))).map_err(|failure| failure.message)
+        let answer = self.nodes.ask(&Method::GET, &path, None, ANSWER_TIMEOUT).await?;
+        Ok((answer.read()?, answer))
+    }
+
+    /// Returns the sentence of a failure. A refusal by the node is also printed if JSON is wanted.
+    fn explain(&self, failure: Failure, say: &mut impl FnMut(&str)) -> String {
+        if let Some(answer) = failure.answer.filter(|_| self.json) {
+            say(&String::from_utf8_lossy(&answer));
+        }
+        failure.message
     }
 }
 

@@ -170,6 +170,9 @@ fn errors_of_the_doctor_command_have_a_message_and_an_exit_status() {
         assert!(ended.stderr.contains(words), "{args:?}: {}", ended.stderr);
         assert_eq!(ended.stderr.lines().count(), 1, "{}", ended.stderr);
     }
+    let ended = Daemon::run(&["doctor", "--addr", &at, "nobody", "--format", "json"], &[]);
+    let refusal: Value = serde_json::from_str(&ended.stdout).expect("the refusal is JSON");
+    assert_eq!((ended.code(), &refusal["error"]["code"]), (1, &"unknown_group".into()));
     for (args, words) in [
         (&["doctor", "--nothing"][..], "no flag --nothing"),
         (&["doctor", "--masters=a:1"], "no flag --masters"),
