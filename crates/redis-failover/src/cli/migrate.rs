@@ -109,6 +109,9 @@ impl Migrate {
              Next: stop the nodes that use {from}, start those that use {to}, and resume the groups (redis-failover resume).",
             counted(record.len(), "group")
         ));
+        if let Some(warning) = describe_ending_pause(&record) {
+            say(&warning);
+        }
         if let BrokerUrl::Raft { .. } = to {
             say(
                 "Start this node before the other new ones: without it, they would found a second cluster.",
@@ -150,6 +153,18 @@ fn check_copyable(record: &Record, now: Time) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// Warns of the pause that ends first, because the old and the new nodes would both act after it.
+fn describe_ending_pause(record: &Record) -> Option<String> {
+    let ends = record.entries().filter_map(|(name, entry)| match entry.status {
+        Status::Paused { until, .. } => Some((until?, name)),
+        Status::Active | Status::Resuming | Status::Halted { .. } => None,
+    });
+    let (until, name) = ends.min()?;
+    Some(format!(
+        "The pause of {name} ends at {until}. Stop the old nodes before that, or the copy may become outdated."
+    ))
 }
 
 impl BrokerUrl {
@@ -328,5 +343,23 @@ mod tests {
         assert!(apply(&entry, 2).expect_err("it has ended").contains("pause all groups first"));
         entry.leaving = Some(at);
         assert!(apply(&entry, 3).expect_err("it leaves").contains("in progress on a"));
+    }
+
+    #[test]
+    fn the_pause_that_ends_first_is_named() {
+        let mut record = Record::default();
+        let mut add = |name: &str, until: Option<u64>| {
+            let mut entry = GroupEntry::new("127.0.0.1:1".parse().expect("an address"));
+            let until = until.map(Time::from_millis);
+            entry.status =
+                Status::Paused { reason: None, until, at: Time::ZERO, others_act: false };
+            let (group, entry) = (GroupName::new(name).expect("a name"), Some(entry.into()));
+            let change = Change { group, expect: 0, what: String::new(), entry, history: None };
+            record.apply(&[change]).expect("it is new");
+            describe_ending_pause(&record)
+        };
+        assert_eq!(add("a", None), None);
+        add("b", Some(9000));
+        assert!(add("c", Some(8000)).is_some_and(|warning| warning.contains("pause of c ends")));
     }
 }
