@@ -100,6 +100,8 @@ pub(crate) struct SentinelState {
     run_id: String,
     limit: ClientLimit,
     port: AtomicU16,
+    /// The setting `sentinel_announce_addr`.
+    announced: Option<ListenAddr>,
 }
 
 /// The listeners for Sentinel clients. A Sentinel may still use the address; that must not stop the node.
@@ -198,7 +200,13 @@ impl SentinelState {
             run_id: hex_id(&run),
             limit: ClientLimit::new("the port for Sentinel clients".to_owned(), connections_max),
             port: AtomicU16::new(0),
+            announced: None,
         }
+    }
+
+    /// Reports this address in `SENTINEL CONFIG GET`.
+    pub(crate) fn announcing(self, announced: Option<ListenAddr>) -> Self {
+        Self { announced, ..self }
     }
 
     fn now(&self) -> Time {

@@ -317,7 +317,8 @@ impl Builder {
                     access.clone(),
                 ),
                 dispatcher.views().clone(),
-            );
+            )
+            .announcing(config.sentinel_announce_addr.clone());
             let serve = sentinel::serve(endpoint, context, notices.clone(), stop.subscribe());
             tasks.push(tokio::spawn(serve));
         }

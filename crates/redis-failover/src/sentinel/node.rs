@@ -8,6 +8,7 @@ use failover_core::policy::Policy;
 use super::SentinelState;
 use super::reply::ClientReply;
 use super::request::text;
+use crate::config::ListenAddr;
 use crate::glob;
 
 const HELP: &[&str] = &[
@@ -122,11 +123,13 @@ fn debug(policy: &Policy, args: &[Bytes]) -> ClientReply {
 
 fn config(context: &SentinelState, args: &[Bytes]) -> ClientReply {
     let (word, args) = (text(&args[0]).to_ascii_lowercase(), &args[1..]);
+    let announced = context.announced.as_ref();
+    let port = announced.map(ListenAddr::port).filter(|port| *port > 0).unwrap_or(context.port());
     let fields = [
         ("resolve-hostnames", "yes".to_owned()),
         ("announce-hostnames", "yes".to_owned()),
-        ("announce-ip", String::new()),
-        ("announce-port", context.port().to_string()),
+        ("announce-ip", announced.and_then(ListenAddr::host).unwrap_or_default().to_owned()),
+        ("announce-port", port.to_string()),
         ("sentinel-user", String::new()),
         ("sentinel-pass", String::new()),
     ];

@@ -438,6 +438,17 @@ fn an_address_that_is_taken_is_tried_again_and_stops_nothing() {
     assert_eq!(talk.ask("PING"), Said::Line("+PONG".to_owned()));
 }
 
+#[test]
+fn config_get_reports_the_announced_address() {
+    let port = Port::take();
+    let addr = format!("127.0.0.1:{}", port.number());
+    let _daemon =
+        Daemon::start(&[&format!("-sentinel_addr={addr}"), "-sentinel_announce_addr=outside:7"]);
+    let mut talk = wait_until("clients are answered", PATIENCE, || Talk::try_to(&addr));
+    let fields = talk.ask("SENTINEL CONFIG GET announce-*").fields();
+    assert_eq!([&fields["announce-ip"], &fields["announce-port"]], ["outside", "7"]);
+}
+
 /// Three nodes that guard nothing yet, and the Sentinel address of each.
 fn three_nodes(agree: Agree) -> (Cluster, [String; 3], [Port; 3]) {
     let ports = [Port::take(), Port::take(), Port::take()];
