@@ -51,6 +51,7 @@ use invalid::{InvalidSetting, RepeatedTable};
 pub use journal::JournalConfig;
 pub use listen::ListenAddr;
 pub(crate) use password::{Password, password_in, read_password};
+pub(crate) use raft::MEMBERS_MAX;
 pub use raft::RaftConfig;
 pub use secrecy::{ExposeSecret, SecretString};
 #[cfg(feature = "cli")]

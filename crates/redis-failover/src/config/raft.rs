@@ -13,8 +13,8 @@ const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
 const HEARTBEAT_MAX: Duration = Duration::from_secs(10);
 /// Maximum time until another leader is elected.
 const ELECTION_MAX: Duration = Duration::from_secs(60);
-/// Maximum number of nodes in a cluster. Each one makes every decision slower.
-const MEMBERS_MAX: usize = 31;
+/// Maximum number of nodes in a cluster, with any broker. Each one makes every decision slower.
+pub(crate) const MEMBERS_MAX: usize = 31;
 
 /// Settings of the broker `raft`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,9 +16,8 @@ use super::groups::put;
 use super::layout::{self, MemberInfo, NodeInfo};
 use super::store::{Expect, NotWritten, Op};
 use crate::broker::{MemberRole, MemberView, NotChanged};
+use crate::config::MEMBERS_MAX;
 
-/// Maximum number of members. Each of them is asked before every failover.
-const MEMBERS_MAX: usize = 31;
 /// Maximum time until a change is agreed, and then until this node has read it.
 const AGREE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -19,6 +19,7 @@ use super::types::{Batch, LogId, MemberId, MemberMetrics, RaftMember, format_add
 use super::{RaftBroker, RunningRaft};
 use crate::broker::repeated_message::RepeatedMessage;
 use crate::broker::{MemberRole, MemberView, NotChanged};
+use crate::config::MEMBERS_MAX;
 
 /// Maximum time for a node to answer.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -220,6 +221,11 @@ impl RaftBroker {
         out: BTreeSet<MemberId>,
     ) -> Result<(), NotChanged> {
         let Some(cluster) = self.meta().cluster else { return Err(no_leader()) };
+        if running.voters().difference(&out).count() >= MEMBERS_MAX {
+            return Err(refused(format!(
+                "{addr} cannot be added: a cluster has at most {MEMBERS_MAX} nodes"
+            )));
+        }
         self.check_own_address(running, addr).await?;
         let id = match self.call(addr, &MemberCall::Invite(cluster), ANSWER_TIMEOUT).await {
             Ok(MemberAnswer::Joined(id)) => id,
