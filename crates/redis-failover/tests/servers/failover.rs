@@ -292,11 +292,14 @@ fn one_replica_that_refuses_to_be_repointed_does_not_lose_the_group() {
         let steps = entry["steps"].as_array().expect("a list");
         let failed = steps.iter().find(|step| step["name"] == "failed").expect("it is told");
         assert_eq!(failed["addr"], refusing);
-        assert!(failed["note"].as_str().is_some_and(|note| note.contains("NOPERM")), "{failed}");
+        // On a busy machine the refusal comes too late, and only the repair reports it.
+        let note = failed["note"].as_str().expect("it says why");
+        assert!(note.contains("NOPERM") || note.contains("before the deadline"), "{failed}");
         let third = [0, 2].into_iter().find(|at| group.replicas[*at].addr() != new);
         let third = &group.replicas[third.expect("one of the two")];
         wait_until_follows(&daemon, &name, third, group.server(&new));
         wait_for_entry(&daemon, &name, ("repair", &refusing, "failed"));
+        daemon.wait_for_log("NOPERM", PATIENCE);
         assert_no_other_failover(&daemon, &name, &new);
 
         // The user gets its rights back, and the replica is repointed without a request.

@@ -244,7 +244,8 @@ fn an_attempt_that_changed_nothing_halts_nothing() {
         group.master.kill9();
         wait_for_entry(&daemon, &name, ("failover", &name, "failed"));
         let view = daemon.group(&name).expect("it is guarded");
-        assert_eq!(view["status"], "active");
+        // The next attempt may have begun.
+        assert!(view["status"] == "active" || view["status"] == "failing_over", "{view:#}");
         let idle = daemon.wait_for(&name, PATIENCE, |view| {
             view["diagnosis"]["not_acting_because"].is_string() || view["master"] == candidate
         });
