@@ -11,6 +11,7 @@ use failover_core::record::{GroupEntry, Status};
 use failover_core::view::GroupView;
 
 use crate::model_redis::{ModelRole, Server};
+use crate::names::server_by_name;
 
 /// Covers the work left when all servers are back: the retry of a failed failover after `failover_timeout` (60 s), a link
 /// that is dropped after `repl-timeout` (60 s), and the repairs that follow.
@@ -52,7 +53,9 @@ pub(crate) fn check_settled(
     if (forgot || alone) && says("MasterRestartedEmpty") {
         return Ok(());
     }
-    let Some(master) = servers.iter().position(|server| *server.addr() == entry.master) else {
+    // A server is recorded under its host name if an operator has listed that.
+    let by_addr = servers.iter().position(|server| *server.addr() == entry.master);
+    let Some(master) = by_addr.or_else(|| server_by_name(&entry.master)) else {
         return Err(format!("the recorded master {} does not exist", entry.master));
     };
     // There is no failover for a master that was already a replica when it was registered.
