@@ -227,7 +227,7 @@ async fn host_towards_store(config: &Config, resolver: &Resolver) -> Option<Stri
 /// The address for Sentinel clients. If `sentinel_addr` is all interfaces, it has the host of the node's own address.
 fn sentinel_addr(config: &Config, node: &Addr, port: u16) -> Option<Addr> {
     let announced = config.sentinel_announce_addr.as_ref();
-    let port = announced.map(ListenAddr::port).filter(|port| *port > 0).unwrap_or(port);
+    let port = announced.and_then(ListenAddr::fixed_port).unwrap_or(port);
     if let Some(host) = announced.and_then(ListenAddr::host) {
         return Addr::new(host, port).ok();
     }

@@ -42,6 +42,11 @@ impl ListenAddr {
         self.port
     }
 
+    /// The port, unless it is 0.
+    pub(crate) fn fixed_port(&self) -> Option<u16> {
+        Some(self.port).filter(|port| *port > 0)
+    }
+
     /// Whether the two addresses conflict, so that only one of them can be bound.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let same_host = self.host.is_none() || other.host.is_none() || self.host == other.host;

@@ -124,7 +124,7 @@ fn debug(policy: &Policy, args: &[Bytes]) -> ClientReply {
 fn config(context: &SentinelState, args: &[Bytes]) -> ClientReply {
     let (word, args) = (text(&args[0]).to_ascii_lowercase(), &args[1..]);
     let announced = context.announced.as_ref();
-    let port = announced.map(ListenAddr::port).filter(|port| *port > 0).unwrap_or(context.port());
+    let port = announced.and_then(ListenAddr::fixed_port).unwrap_or(context.port());
     let fields = [
         ("resolve-hostnames", "yes".to_owned()),
         ("announce-hostnames", "yes".to_owned()),

@@ -11,7 +11,6 @@ use failover_core::record::{GroupEntry, Status};
 use failover_core::view::GroupView;
 
 use crate::model_redis::{ModelRole, Server};
-use crate::names::server_by_name;
 
 /// Covers the work left when all servers are back: the retry of a failed failover after `failover_timeout` (60 s), a link
 /// that is dropped after `repl-timeout` (60 s), and the repairs that follow.
@@ -28,6 +27,7 @@ pub(crate) fn describe(why: &str, leader: Option<GroupView>) -> String {
 pub(crate) fn check_settled(
     servers: &[Server],
     entry: &GroupEntry,
+    recorded: Option<usize>,
     views: impl FnOnce() -> Result<Vec<GroupView>, String>,
     fenced: bool,
     forgot: bool,
@@ -53,9 +53,7 @@ pub(crate) fn check_settled(
     if (forgot || alone) && says("MasterRestartedEmpty") {
         return Ok(());
     }
-    // A server is recorded under its host name if an operator has listed that.
-    let by_addr = servers.iter().position(|server| *server.addr() == entry.master);
-    let Some(master) = by_addr.or_else(|| server_by_name(&entry.master)) else {
+    let Some(master) = recorded else {
         return Err(format!("the recorded master {} does not exist", entry.master));
     };
     // There is no failover for a master that was already a replica when it was registered.

@@ -19,7 +19,15 @@ impl World {
         let entry = self.committed_entry().ok_or_else(|| "the group is not guarded".to_owned())?;
         let forgot = self.servers[0].is_ledisdb() && self.reachability.missed_loss();
         let alone = self.invariants.forbids_all(entry, &self.addrs);
-        liveness::check_settled(&self.servers, entry, views, self.fenced, forgot, alone)
+        liveness::check_settled(
+            &self.servers,
+            entry,
+            self.recorded,
+            views,
+            self.fenced,
+            forgot,
+            alone,
+        )
     }
 
     pub(super) fn observe(&mut self, seen: &Observation<'_>) {
