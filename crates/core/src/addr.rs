@@ -70,6 +70,11 @@ impl Addr {
         self.port
     }
 
+    /// Whether the host is a name, and not an IP address.
+    pub fn is_name(&self) -> bool {
+        self.socket().is_none()
+    }
+
     /// The socket address when the host is an IP address and nothing needs to be resolved.
     pub fn socket(&self) -> Option<SocketAddr> {
         self.host.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, self.port))

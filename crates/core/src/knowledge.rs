@@ -183,6 +183,11 @@ impl Knowledge {
         self.watches.get(&self.record.master)
     }
 
+    /// Since when the recorded master refuses connections.
+    pub(crate) fn master_refused_since(&self) -> Option<Time> {
+        self.master()?.refused_since()
+    }
+
     /// What the recorded master reported last.
     pub(crate) fn master_facts(&self) -> Option<&Facts> {
         self.watches.facts(&self.record.master)
@@ -331,8 +336,6 @@ impl See<'_> {
 
     /// Whether it receives the writes of the recorded master, directly or indirectly.
     pub(crate) fn is_fed(&self, facts: &Facts) -> bool {
-        facts.link_up()
-            && facts.replication_id.is_some()
-            && facts.replication_id.as_ref() == self.record.lineage.first()
+        facts.link_up() && self.record.is_on_newest_history(facts)
     }
 }

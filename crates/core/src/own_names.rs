@@ -41,7 +41,7 @@ impl OwnNames {
 
     fn note_entry(&mut self, entry: &GroupEntry) {
         for (addr, known) in &entry.instances {
-            if known.attached && addr.socket().is_none() {
+            if known.attached && addr.is_name() {
                 self.0.entry(addr.clone()).or_insert(NameEvidence::Recorded);
             }
         }

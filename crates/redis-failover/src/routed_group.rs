@@ -107,8 +107,7 @@ impl RoutedGroup {
             .filter(|one| one.role == "master" || one.eligible)
             .chain([master]);
         let is_linked_name = |of: &str| {
-            replica.link.as_deref() == Some("up")
-                && of.parse::<Addr>().is_ok_and(|of| of.socket().is_none())
+            replica.link.as_deref() == Some("up") && of.parse::<Addr>().is_ok_and(|of| of.is_name())
         };
         replica.follows.as_ref().is_some_and(|of| find(of).is_none() || is_linked_name(of))
             && master.replication_id.is_some()

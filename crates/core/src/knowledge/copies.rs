@@ -30,6 +30,11 @@ impl See<'_> {
         self.record.instances.get(addr).and_then(|known| known.copy)
     }
 
+    /// Whether an instance belongs to the group, and has no full copy to begin or to finish.
+    pub(super) fn needs_no_copy(&self, addr: &Addr) -> bool {
+        self.record.is_attached(addr) && self.copy_state(addr).is_none()
+    }
+
     /// Whether an instance is briefly detached from its master: it has a complete copy and the later writes.
     pub(crate) fn is_parted(&self, addr: &Addr, facts: &Facts) -> bool {
         self.copy_state(addr) == Some(FullCopy::Parted) && facts.is_master() && facts.read_only
@@ -132,15 +137,13 @@ impl See<'_> {
 
     /// Whether an instance has the data of the previous master, up to an offset between `from` and `at`.
     fn has_prefix(&self, addr: &Addr, from: u64, at: u64) -> bool {
-        let watch = self.watches.serving(addr);
         let fits = |facts: &&Facts| (from..=at).contains(&facts.offset);
-        let Some(facts) = watch.and_then(Watch::facts).filter(fits) else { return false };
+        let Some(facts) = self.watches.current(addr).filter(fits) else { return false };
         if self.copy_state(addr).is_some() {
             return self.is_parted(addr, facts) && self.is_same_side_of_loss(addr, at);
         }
-        let of = self.record.followed_by(facts);
         let is_fenced = *addr == self.record.master && facts.is_master() && facts.read_only;
-        let has_its = is_fenced || of == Some(&self.record.master) && !facts.is_syncing();
+        let has_its = is_fenced || self.record.follows_master(facts) && !facts.is_syncing();
         has_its && self.is_same_side_of_loss(addr, at)
     }
 
@@ -194,12 +197,10 @@ impl See<'_> {
         let found = self.reign.lacks_data();
         self.watches.iter().filter_map(move |(addr, watch)| {
             let facts = watch.current()?;
-            let attached = self.record.is_attached(addr);
-            let whole = attached && self.copy_state(addr).is_none();
             let follows = self.follows_recorded(addr, facts);
             let more =
                 self.was_ahead_of_master(watch, facts) || found && self.is_ahead_of_master(facts);
-            (whole && follows && more).then_some(addr)
+            (self.needs_no_copy(addr) && follows && more).then_some(addr)
         })
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::See;
 use crate::addr::Addr;
-use crate::instance::{Facts, Role};
+use crate::instance::{Facts, ReplicationId, Role};
 use crate::knowledge::watches::Watches;
 use crate::limits::INSTANCES_PER_GROUP_MAX;
 use crate::node::GroupName;
@@ -54,10 +54,24 @@ impl GroupEntry {
             .filter(|_| self.instance_called(of).is_none() && !is_of_another_host(of, addr))
     }
 
+    /// The other addresses of an instance.
+    pub(crate) fn aliases_of(&self, addr: &Addr) -> impl Iterator<Item = &Addr> + Clone {
+        self.instances.get(addr).into_iter().flat_map(|known| &known.aliases)
+    }
+
+    /// Whether a server has reported this id, and it is a history of the group's masters.
+    pub(crate) fn has_history(&self, id: &Option<ReplicationId>) -> bool {
+        id.as_ref().is_some_and(|id| self.lineage.contains(id))
+    }
+
+    /// Whether an instance is on the newest history that the record knows.
+    pub(crate) fn is_on_newest_history(&self, facts: &Facts) -> bool {
+        facts.replication_id.is_some() && facts.replication_id.as_ref() == self.lineage.first()
+    }
+
     /// Whether an instance is, or was, on a history of the group's masters.
     pub(crate) fn shares_history(&self, facts: &Facts) -> bool {
-        let ids = [&facts.replication_id, &facts.second_replication_id];
-        ids.into_iter().flatten().any(|id| self.lineage.contains(id))
+        self.has_history(&facts.replication_id) || self.has_history(&facts.second_replication_id)
     }
 
     /// Whether a replica that names no history, as Redis before 4, has no link to the master. After a restart of the master, that
@@ -88,7 +102,7 @@ impl GroupEntry {
     /// that fits the way it replicates, with or without TLS, so that is where the others can follow it.
     pub(crate) fn has_moved(&self, master: &Facts, from: &Addr, to: &Addr) -> bool {
         let replicas = master.replicas();
-        let aliases = self.instances.get(from).into_iter().flat_map(|known| &known.aliases);
+        let aliases = self.aliases_of(from);
         let mut before = aliases.filter(|alias| alias.port() == from.port()).chain([from]);
         from.port() != to.port()
             && *from != self.master
@@ -192,9 +206,8 @@ pub(crate) fn follows_recorded(
             || entry.lineage.contains(id)
             || master.is_some_and(|master| master.replication_id.as_ref() == Some(id))
     });
-    let is_on_newest =
-        facts.replication_id.as_ref().is_some_and(|id| entry.lineage.first() == Some(id));
-    listed && fits || attached && is_on_newest && !is_unlisted(entry, watches, addr)
+    listed && fits
+        || attached && entry.is_on_newest_history(facts) && !is_unlisted(entry, watches, addr)
 }
 
 /// Whether the recorded master lists only other replicas, each by an address at which a replica of it answers. Any other
@@ -220,9 +233,7 @@ pub(crate) fn is_unlisted(entry: &GroupEntry, watches: &Watches, addr: &Addr) ->
 
 /// Whether the recorded master is known by an address with this port.
 fn master_has_port(entry: &GroupEntry, port: u16) -> bool {
-    let aliases = entry.instances.get(&entry.master).map(|known| &known.aliases);
-    let mut names = aliases.into_iter().flatten().chain([&entry.master]);
-    names.any(|name| name.port() == port)
+    entry.aliases_of(&entry.master).chain([&entry.master]).any(|name| name.port() == port)
 }
 
 /// Whether `addr` is valid only on its own host, and `seen_from` shows that another host is involved.

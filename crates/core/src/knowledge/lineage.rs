@@ -29,7 +29,7 @@ pub(crate) fn lineage<'a>(contest: &'a Contest<'_>) -> Vec<&'a ReplicationId> {
         let own = own.filter(|id| {
             !contest
                 .others()
-                .any(|(_, copy)| has_history(copy, id) && is_emptied_copy(contest, copy))
+                .any(|(_, copy)| is_on_history(copy, id) && is_emptied_copy(contest, copy))
         });
         return history_of_complete_copy(contest).into_iter().chain(recorded).chain(own).collect();
     }
@@ -81,8 +81,7 @@ fn history_of_complete_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replicat
         let facts = watch.facts().filter(|facts| !facts.is_master())?;
         let follows = entry.follows_master(facts);
         let id = facts.replication_id.as_ref().filter(|id| entry.is_new_history(id))?;
-        let went_on = facts.second_replication_id.as_ref();
-        let is_other = !went_on.is_some_and(|id| entry.lineage.contains(id));
+        let is_other = !entry.has_history(&facts.second_replication_id);
         let is_whole = !is_less(watch.keys_now()?, most, EMPTY_SHARE);
         let fits = follows && facts.was_linked() && is_other && is_whole;
         let is_its = was_fed(watch, facts) && !is_foreign_history(contest, watch, id);
@@ -117,10 +116,10 @@ pub(crate) fn newest_since(entry: &GroupEntry, watches: &Watches) -> Option<Time
 
 /// When any instance that has a history now was first read with it.
 fn first_seen(watches: &Watches, id: &ReplicationId) -> Option<Time> {
-    watches.values().filter(|watch| has_history(watch, id)).map(Watch::history_since).min()
+    watches.values().filter(|watch| is_on_history(watch, id)).map(Watch::history_since).min()
 }
 
-fn has_history(watch: &Watch, id: &ReplicationId) -> bool {
+fn is_on_history(watch: &Watch, id: &ReplicationId) -> bool {
     watch.facts().is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
 }
 
@@ -130,10 +129,7 @@ pub(crate) fn is_foreign_history(see: &See<'_>, replica: &Watch, id: &Replicatio
     see.is_misled(replica)
         || see.is_fed_by_unseen(replica)
         || see.has_copied_stranger(replica)
-        || see.others().any(|(_, watch)| {
-            let facts = watch.facts().filter(|facts| facts.is_master());
-            facts.is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
-        })
+        || see.others().any(|(_, watch)| watch.is_master() && is_on_history(watch, id))
 }
 
 /// Whether a replica received its data from the master that it follows. A replica that was just repointed also reports a

@@ -29,7 +29,7 @@ impl Knowledge {
             && self.master_facts().is_some_and(|master| {
                 master.is_master() && master.replication_id != facts.replication_id
             })
-            && facts.follows().is_some_and(|of| of.socket().is_none())
+            && facts.follows().is_some_and(|of| of.is_name())
             && self.record.follows_master(facts)
     }
 }
@@ -73,7 +73,7 @@ impl See<'_> {
         let Some(facts) = replica.facts() else { return false };
         let id = facts.replication_id.as_ref().filter(|id| !self.record.lineage.contains(id));
         id.is_some_and(|id| self.members.is_stranger_history(id))
-            || facts.follows().is_some_and(|of| of.socket().is_none())
+            || facts.follows().is_some_and(|of| of.is_name())
                 && self.other_group_of(facts).is_some()
     }
 

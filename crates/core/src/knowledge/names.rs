@@ -50,7 +50,7 @@ impl See<'_> {
 
     /// Whether a name may have been moved to the server of `other`, which does not answer at that address at the moment.
     fn may_still_hold(&self, other: &Addr, socket: &Addr, name: &Addr) -> bool {
-        let at = self.watches.get(other).and_then(Watch::last_address);
+        let at = self.watches.last_address(other);
         let is_unread = at.is_none() && !self.watches.is_down(other);
         (is_unread || self.record.may_follow_master(name, other))
             && at.is_none_or(|at| at == socket)
@@ -61,10 +61,10 @@ impl See<'_> {
     pub(crate) fn must_stay_apart(&self, one: &Addr, other: &Addr) -> bool {
         let (name, to) = if self.is_established_name(one) { (one, other) } else { (other, one) };
         let both = self.watches.serving(name).zip(self.watches.serving(to));
-        let socket = |addr| self.watches.get(addr).and_then(Watch::last_address);
+        let socket = |addr| self.watches.last_address(addr);
         if !self.is_established_name(name) {
             false
-        } else if to.socket().is_some() {
+        } else if !to.is_name() {
             // Clients would be given the name, which may still be outdated on their hosts.
             *to == self.record.master && !self.was_moved(name, to) && !self.is_settled(to)
         } else if !both.is_some_and(|(watch, there)| watch.has_process_of(there)) {
@@ -89,12 +89,12 @@ impl See<'_> {
 
     /// Whether an instance is a host name that has meant a server before.
     fn is_established_name(&self, addr: &Addr) -> bool {
-        addr.socket().is_none() && !self.is_new_name(addr)
+        addr.is_name() && !self.is_new_name(addr)
     }
 
     /// Whether an instance is a host name that has not been seen to mean a server before.
     fn is_new_name(&self, addr: &Addr) -> bool {
-        addr.socket().is_none()
+        addr.is_name()
             && *addr != self.record.master
             && self.record.instances.get(addr).is_some_and(|known| {
                 known.aliases.is_empty() && !known.was_master && !(known.listed && known.attached)
@@ -125,7 +125,7 @@ impl See<'_> {
         {
             return true;
         }
-        if to.socket().is_some() {
+        if !to.is_name() {
             let is_about_master = name == master || watch.is_master() || entry.has_been_master(to);
             return !has_listed_names && is_about_master;
         }
@@ -144,7 +144,7 @@ impl See<'_> {
     /// Whether a name may have been moved to the recorded master, which has restarted and was read under only one of its names.
     pub(crate) fn may_be_restarted_master(&self, name: &Addr) -> bool {
         let Some((watch, master)) = self.watches.get(name).zip(self.master()) else { return false };
-        name.socket().is_none()
+        name.is_name()
             && self.record.may_follow_master(name, &self.record.master)
             && watch.is_master()
             && watch.last_address().is_some_and(|at| master.last_address() == Some(at))
@@ -168,12 +168,12 @@ impl Knowledge {
     /// Whether the server that answered with `facts` at a recorded address is not the instance that was once reached there.
     pub(crate) fn disowns(&self, socket: &Addr, facts: Option<&Facts>) -> bool {
         let Some(addr) = self.record.instance_of(socket) else { return false };
-        let is_elsewhere = match self.watches.get(addr).and_then(Watch::last_address) {
+        let is_elsewhere = match self.watches.last_address(addr) {
             Some(last) => last != socket,
             None => is_of_another_host(socket, addr),
         };
         // A name keeps its last address while its server is down.
-        let is_reused = addr.socket().is_none()
+        let is_reused = addr.is_name()
             && facts.is_some_and(|facts| self.record.is_unrelated(facts))
             && !self.record.lineage.is_empty();
         is_reused
@@ -196,7 +196,7 @@ impl GroupEntry {
     }
 
     fn is_listed_name(&self, addr: &Addr) -> bool {
-        addr.socket().is_none() && self.instances.get(addr).is_some_and(|known| known.listed)
+        addr.is_name() && self.instances.get(addr).is_some_and(|known| known.listed)
     }
 
     /// Whether a name that leads to the instance `to` could be one that is moved to each new master.

@@ -13,7 +13,7 @@ use crate::record::{GivenRule, Rule};
 impl See<'_> {
     /// The configuration of an instance, under any of its addresses.
     fn configured(&self, addr: &Addr) -> Option<&InstancePolicy> {
-        let aliases = self.record.instances.get(addr).into_iter().flat_map(|known| &known.aliases);
+        let aliases = self.record.aliases_of(addr);
         std::iter::once(addr).chain(aliases).find_map(|addr| self.policy.instances.get(addr))
     }
 

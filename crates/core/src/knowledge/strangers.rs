@@ -10,7 +10,7 @@ use super::amounts::{EMPTY_SHARE, KEYS_MIN, is_less};
 use super::identity::same_process;
 use crate::addr::Addr;
 use crate::formats::refuses_copy;
-use crate::instance::{Facts, ReplicationId, Role};
+use crate::instance::{Facts, Role};
 use crate::limits::NAME_OUTDATED_MAX;
 use crate::mutation::Mutation;
 use crate::node::GroupName;
@@ -173,8 +173,7 @@ impl See<'_> {
 
     /// Whether the recorded master was counted before an instance was.
     pub(crate) fn is_counted_after_master(&self, addr: &Addr) -> bool {
-        let counted = |addr: &Addr| self.watches.get(addr).and_then(Watch::keys_counted_at);
-        counted(&self.record.master) < counted(addr)
+        self.watches.keys_counted_at(&self.record.master) < self.watches.keys_counted_at(addr)
     }
 
     /// Whether a second master followed a recorded one before, and no promotion of this program explains its role.
@@ -216,11 +215,9 @@ impl See<'_> {
 
     /// Whether a master has the group's history, and has accepted no write since it left that history.
     fn has_no_own_writes(&self, facts: &Facts) -> bool {
-        let ours = |id: &Option<ReplicationId>| {
-            id.as_ref().is_some_and(|id| self.record.lineage.contains(id))
-        };
-        ours(&facts.replication_id)
-            || ours(&facts.second_replication_id) && !facts.has_grown_since_branch()
+        self.record.has_history(&facts.replication_id)
+            || self.record.has_history(&facts.second_replication_id)
+                && !facts.has_grown_since_branch()
     }
 
     /// The other group that a server belongs to by the history it is on: it was given an address of this group.
@@ -242,7 +239,7 @@ impl See<'_> {
     /// The other group whose server answers at the address of the recorded master. An operator may have given the master a
     /// dump of that group, so a dump counts only for as long as the master's name may be outdated.
     pub(super) fn other_group_at_master(&self, watch: &Watch, facts: &Facts) -> Option<&GroupName> {
-        let is_named = self.record.master.socket().is_none();
+        let is_named = self.record.master.is_name();
         match is_named && self.now.since(watch.process_since()) < NAME_OUTDATED_MAX {
             true => self.source_group_of(facts),
             false => self.other_group_of(facts),
@@ -252,7 +249,7 @@ impl See<'_> {
     /// Whether a master probably belongs to another group: it has replicas, and none of them is known here.
     fn has_only_unknown_replicas(&self, facts: &Facts) -> bool {
         // Only this group has this history: the replicas were attached while the master was away from here.
-        let Role::Master { replicas } = &facts.role else { return false };
+        let replicas = facts.replicas();
         let known = |addr: &Addr| self.record.instance_of(addr).is_some();
         !self.record.shares_history(facts) && !replicas.is_empty() && !replicas.iter().any(known)
     }

@@ -36,7 +36,7 @@ impl See<'_> {
                 *own != socket && !is_of_another_host(own, leads_to) && !self.is_foreign(own)
             });
             // A host name may be that of the virtual address.
-            let former = own.min_by_key(|own| own.socket().is_none());
+            let former = own.min_by_key(|own| own.is_name());
             (former.is_some() || *leads_to == self.record.master).then_some(VirtualAddress {
                 addr,
                 leads_to,

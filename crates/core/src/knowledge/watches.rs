@@ -81,6 +81,16 @@ impl Watches {
         self.get(addr)?.keys_now()
     }
 
+    /// See [`Watch::keys_counted_at`].
+    pub(crate) fn keys_counted_at(&self, addr: &Addr) -> Option<Time> {
+        self.get(addr)?.keys_counted_at()
+    }
+
+    /// See [`Watch::last_address`].
+    pub(crate) fn last_address(&self, name: &Addr) -> Option<&Addr> {
+        self.get(name)?.last_address()
+    }
+
     pub(crate) fn is_down(&self, addr: &Addr) -> bool {
         self.get(addr).is_some_and(|watch| watch.state() == State::Down)
     }

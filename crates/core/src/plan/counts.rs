@@ -98,7 +98,7 @@ impl Plan<'_> {
             return false;
         }
         if master.serves() {
-            let since = see.watches.get(addr).and_then(Watch::keys_counted_at).unwrap_or(see.now);
+            let since = see.watches.keys_counted_at(addr).unwrap_or(see.now);
             self.note(Note::CountKeys { addr: see.record.master.clone(), since });
         }
         self.wake_at(see.now + see.policy.corroboration_timeout / 10);

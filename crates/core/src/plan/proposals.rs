@@ -12,7 +12,6 @@ use crate::knowledge::See;
 use crate::mutation::Mutation;
 use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Phase, Step};
 use crate::time::millis;
-use crate::watch::Watch;
 
 /// How sure it is that a proposal was not committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +158,7 @@ fn write_gap(see: &See<'_>, history: &HistoryEntry) -> Duration {
         see.sees_dead().map(|seen| seen.first_sign)
     } else {
         // This node may have learned late of another leader's decision. Silence may have been only on its own path.
-        see.master().and_then(Watch::refused_since).filter(|_| history.leader != *see.ctx.me)
+        see.master_refused_since().filter(|_| history.leader != *see.ctx.me)
     };
     age.max(see.now.since(dead_since.unwrap_or(see.now)))
 }

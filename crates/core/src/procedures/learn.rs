@@ -76,7 +76,7 @@ pub(crate) fn learn_virtual_address(plan: &mut Plan<'_>) -> bool {
     let Some(VirtualAddress { addr, leads_to, former }) = see.moved_address() else { return false };
     let mut entry = see.record.draft();
     let result = if let Some(former) = former {
-        let socket = see.watches.get(addr).and_then(Watch::last_address);
+        let socket = see.watches.last_address(addr);
         entry.edit(addr, |known| known.aliases.retain(|alias| Some(alias) != socket));
         entry.split_name(addr, former);
         format!("is monitored as {former}")

@@ -69,7 +69,7 @@ impl NamedServers {
     pub(super) fn update(&self, processes: impl Iterator<Item = (Addr, ServerProcess)>) {
         let mut servers = lock(&self.0);
         let mut before = std::mem::take(&mut *servers);
-        for (addr, process) in processes.filter(|(addr, _)| addr.socket().is_none()) {
+        for (addr, process) in processes.filter(|(addr, _)| addr.is_name()) {
             let server = match before.remove(&addr) {
                 Some(server) if server.process == process => server,
                 Some(server) => NamedServer::new(&addr, process, server.addresses),

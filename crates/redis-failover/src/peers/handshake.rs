@@ -259,11 +259,10 @@ impl LocalEndpoint<'_> {
         let Ok(asked) = asked.parse::<Addr>() else {
             return false;
         };
-        let is_name = |addr: &Addr| addr.socket().is_none();
-        if is_name(&asked) && is_name(self.me) {
+        if asked.is_name() && self.me.is_name() {
             return asked == *self.me;
         }
-        asked.port() == self.local.port() && (is_name(&asked) || asked == Addr::from(self.local))
+        asked.port() == self.local.port() && (asked.is_name() || asked == Addr::from(self.local))
     }
 }
 

@@ -48,7 +48,7 @@ impl NameCheck {
         let run_id = server.and_then(|server| server.run_id.clone());
         let mut checked = lock(&self.0);
         let last = checked.as_ref().filter(|last| last.run_id == run_id);
-        if addr.socket().is_some() || last.is_some_and(|last| last.covers(socket)) {
+        if !addr.is_name() || last.is_some_and(|last| last.covers(socket)) {
             return;
         }
         // A name may alternate between several addresses of one process.

@@ -116,7 +116,7 @@ pub(super) async fn monitor(context: &SentinelState, args: &[Bytes]) -> ClientRe
         Some(_) => return ClientReply::error("ERR Duplicate master name."),
         None => context.removals.unhide(&name),
     }
-    if master.socket().is_none() && context.resolver.resolve(&master).await.is_err() {
+    if master.is_name() && context.resolver.resolve(&master).await.is_err() {
         context.resolver.forget(&master);
         return invalid();
     }

@@ -25,9 +25,7 @@ pub(crate) fn observe(seen: &Observation<'_>, truth: &Truth<'_>) -> Result<(), S
         };
     }
     let lost = truth.addrs.iter().find(|addr| {
-        addr.socket().is_none()
-            && before.instances.contains_key(addr)
-            && !entry.instances.contains_key(addr)
+        addr.is_name() && before.instances.contains_key(addr) && !entry.instances.contains_key(addr)
     });
     lost.map_or(Ok(()), |name| Err(format!("{name} is no longer an instance")))
 }

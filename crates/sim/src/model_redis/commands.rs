@@ -133,7 +133,7 @@ impl Server {
         if self.is_loading() {
             return Err(LOADING);
         }
-        let by_name = master.socket().is_none();
+        let by_name = master.is_name();
         let Some(of) = self.find_peer(master) else { return Ok(()) };
         if of == self.index || run_id == Some(&*self.run_id_text()) {
             return Err(FOLLOWS_ITSELF);

@@ -199,7 +199,7 @@ impl Server {
                     Keep::UpTo(_) if self.role == ModelRole::Replica(of) => return Ok(None),
                     Keep::UpTo(_) | Keep::Nothing | Keep::Common => {}
                 }
-                self.by_name = master.socket().is_none();
+                self.by_name = master.is_name();
                 self.slaveof(now, of, *keep == Keep::Nothing, out);
                 Ok(Some(was))
             }
@@ -212,7 +212,7 @@ impl Server {
             Command::Promote { .. } => self.slaveof_no_one(now, false, out),
             Command::Follow { master, keep, .. } => {
                 if let Some(of) = self.find_peer(master) {
-                    self.by_name = master.socket().is_none();
+                    self.by_name = master.is_name();
                     self.slaveof(now, of, *keep == Keep::Nothing, out);
                 }
             }

@@ -135,7 +135,7 @@ impl See<'_> {
 
     /// Why a master that answers refuses writes by its own settings, as the rest of a sentence about it.
     fn why_writes_are_refused(&self) -> Option<String> {
-        let facts = self.master_facts().filter(|facts| facts.is_master())?;
+        let facts = self.facts_as_master()?;
         if facts.read_only && self.record.switched_from().is_none() {
             return Some(
                 "refuses all writes: it was made read-only, by hand or by its start options"

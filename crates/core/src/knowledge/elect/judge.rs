@@ -194,13 +194,8 @@ pub(crate) fn judge_adoption(contest: &Contest<'_>, facts: &Facts) -> Result<(),
 
 /// The facts of the recorded master's replicas that need no full copy.
 fn complete_replicas<'a>(contest: &'a Contest<'_>) -> impl Iterator<Item = &'a Facts> {
-    let (entry, watches) = (&contest.record, &contest.watches);
-    watches.iter().filter_map(|(addr, watch)| {
-        let facts = watch.current()?;
-        let known = entry.instances.get(addr)?;
-        let whole = known.attached && known.copy.is_none();
-        (whole && entry.follows_master(facts)).then_some(facts)
-    })
+    let whole = contest.watches.iter().filter(|(addr, _)| contest.needs_no_copy(addr));
+    whole.filter_map(|(_, watch)| watch.current()).filter(|its| contest.record.follows_master(its))
 }
 
 /// Whether it can take over from a master that lost its data. Until a full copy has arrived a replica keeps its data, and

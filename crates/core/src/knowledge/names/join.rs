@@ -14,7 +14,7 @@ impl See<'_> {
         pairs.sort_by_key(|(_, to)| self.watches.get(to).map(Watch::same_process_since));
         for (name, to) in pairs {
             let before = self.former_server(entry, name, to);
-            let at = self.watches.get(name).and_then(Watch::last_address);
+            let at = self.watches.last_address(name);
             let may_have_restarted = *name == entry.master && !self.has_answered_beside(name, to);
             if self.is_established_name(name)
                 && at == Some(to)
@@ -53,7 +53,7 @@ impl See<'_> {
     pub(crate) fn join_dead_twins(&self, entry: &mut GroupEntry) {
         let process =
             |addr| self.watches.get(addr).map(|watch| watch.facts().map(|_| watch.process_id()));
-        for (name, watch) in self.watches.iter().filter(|(name, _)| name.socket().is_none()) {
+        for (name, watch) in self.watches.iter().filter(|(name, _)| name.is_name()) {
             if let Some(ip) = watch.last_address().filter(|ip| **ip != entry.master)
                 && [name, ip]
                     .iter()
@@ -106,16 +106,17 @@ impl See<'_> {
 
     /// The address of the server that a name meant before it led to `other`.
     fn former_server(&self, entry: &GroupEntry, name: &Addr, other: &Addr) -> Option<Addr> {
-        if name.socket().is_some() || self.is_new_name(other) {
+        if !name.is_name() || self.is_new_name(other) {
             return None;
         }
         let watch = self.watches.get(name)?;
         let now_at = watch.last_address().unwrap_or(other);
         let left = watch.former_address().map(|left| &left.addr);
         // The record comes first: on its way the name may have led to other instances.
-        let recorded = entry.instances.get(name)?.aliases.iter().filter(|addr| {
-            addr.socket().is_some() && *addr != now_at && !is_of_another_host(addr, now_at)
-        });
+        let recorded =
+            entry.instances.get(name)?.aliases.iter().filter(|addr| {
+                !addr.is_name() && *addr != now_at && !is_of_another_host(addr, now_at)
+            });
         let before = recorded.min_by_key(|addr| Some(*addr) != left).or(left)?;
         (entry.instance_of(before) != Some(other)).then(|| before.clone())
     }

@@ -16,10 +16,8 @@ impl See<'_> {
     /// Whether the restarted master continued the history of an instance. If it restarted as a replica, it is still on that
     /// history.
     pub(super) fn is_one_history(&self, master: &Facts, other: &Facts) -> bool {
-        let newest = self.record.lineage.first();
-        newest.is_some()
-            && loaded_history(master) == newest
-            && other.replication_id.as_ref() == newest
+        self.record.is_on_newest_history(other)
+            && loaded_history(master) == self.record.lineage.first()
     }
 
     /// Whether an instance is further along the group's histories than the point from which the restarted master continued.
@@ -37,7 +35,7 @@ impl See<'_> {
         let Some(origin) = loaded_history(master) else {
             let heard_at = watch.and_then(Watch::process_heard_master);
             return self.doubts_undated_dump(restarted)
-                && self.has_newest_history(other)
+                && self.has_newest_data(other)
                 && heard_at.is_some_and(|at| self.is_just_before_start(restarted, at));
         };
         // A history that continues another one counts on from its end, whether or not that end was ever read.
@@ -48,7 +46,7 @@ impl See<'_> {
             Some(began) => history_age(&lineage, other) < began,
             None => {
                 let heard_at = watch.and_then(Watch::heard_master);
-                self.has_newest_history(other)
+                self.has_newest_data(other)
                     && self.unknown_dump_is_older(restarted, other.offset, heard_at)
             }
         };
@@ -71,11 +69,8 @@ impl See<'_> {
             && self.now < restarted.process_since() + UNDATED_DOUBT
     }
 
-    fn has_newest_history(&self, facts: &Facts) -> bool {
-        match &facts.replication_id {
-            Some(id) => self.record.lineage.first() == Some(id),
-            None => self.record.awaits_master_without_id(facts),
-        }
+    fn has_newest_data(&self, facts: &Facts) -> bool {
+        self.record.is_on_newest_history(facts) || self.record.awaits_master_without_id(facts)
     }
 
     fn is_just_before_start(&self, restarted: &Watch, at: Time) -> bool {

@@ -11,7 +11,7 @@ use crate::knowledge::reign::Restarted;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Kind, Outcome, Saga};
-use crate::watch::{Death, Watch};
+use crate::watch::Death;
 
 impl Failover {
     /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
@@ -174,7 +174,7 @@ fn may_have_served_since_election(see: &See<'_>, seen: SeenDeath) -> bool {
         // A node that was paused can miss a whole restart.
         Death::Refusing | Death::Loading => {
             age > see.policy.testimony_age_max
-                || see.master().and_then(Watch::refused_since) > Some(see.decided_at())
+                || see.master_refused_since() > Some(see.decided_at())
         }
         // The election itself uses readings of this age.
         Death::Hung | Death::Unreachable => age > see.policy.corroboration_timeout,

@@ -33,7 +33,7 @@ impl Failover {
         self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at }));
         // Replicas that were not asked again yet, when the master's host was first heard to refuse, get the time to answer.
         // While something else delayed the group none was asked, however long ago the host refused.
-        let refused = see.master().and_then(Watch::refused_since).unwrap_or(Time::ZERO);
+        let refused = see.master_refused_since().unwrap_or(Time::ZERO);
         let patient_until = asked_at.max(refused).max(noticed_at) + policy.corroboration_timeout;
         let mut again_at =
             if now < patient_until { patient_until } else { now + policy.check_interval };
@@ -122,7 +122,7 @@ fn send_questions(plan: &mut Plan<'_>, questions: Vec<WantedProbe>, asked_at: Ti
 /// reported a key count is judged by other evidence.
 fn recount_master(plan: &mut Plan<'_>) -> bool {
     let see = plan.see;
-    let counted = see.master().and_then(Watch::keys_counted_at);
+    let counted = see.watches.keys_counted_at(&see.record.master);
     let age_max = see.policy.corroboration_timeout + time_to_ask_all(see);
     counted.is_some() && plan.awaits_count(&see.record.master, see.now - age_max)
 }
@@ -147,7 +147,7 @@ fn reports_count_since(see: &See<'_>, death: Death, asked_at: Time) -> Time {
     let asked_at = back_since.map_or(asked_at, |since| asked_at.max(since));
     // Reports from when the master was only silent do not confirm its crash. When a connection ends the replicas are asked at
     // once, a moment before the host refuses the next connection.
-    let refused = see.master().and_then(Watch::refused_since);
+    let refused = see.master_refused_since();
     refused.map_or(asked_at, |refused| asked_at.max(refused - timeout))
 }
 

@@ -6,7 +6,7 @@ use crate::knowledge::death::SeenDeath;
 use crate::knowledge::elect::Election;
 use crate::plan::Plan;
 use crate::time::Time;
-use crate::watch::{Death, Watch};
+use crate::watch::Death;
 
 /// The offset that distinguishes a later probe from one sent at the moment the master was found dead.
 const LATER: Duration = Duration::from_micros(1);
@@ -57,7 +57,7 @@ fn recheck_copies(plan: &mut Plan<'_>, election: &Election) -> Option<Time> {
     let see = plan.see;
     let chosen =
         election.ranking.iter().find(|place| Some(&place.addr) == election.chosen.as_ref())?;
-    let refused = see.master().and_then(Watch::refused_since);
+    let refused = see.master_refused_since();
     let found_dead = refused.or(see.watches.facts(&chosen.addr).map(|facts| facts.asked_at))?;
     let timeout = see.policy.corroboration_timeout;
     let mut waits = None;

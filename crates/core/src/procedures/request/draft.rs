@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::RequestedChange;
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode, Replacement};
-use crate::instance::Role;
 use crate::knowledge::See;
 use crate::knowledge::contest::Contest;
 use crate::knowledge::elect::{
@@ -39,7 +38,7 @@ pub(super) fn draft_switchover(
     let election = elect(&see.contest_since_death());
     let target = choose_linked(see, change, &election)?;
     // A master that lists a replica at a loopback address is on the same host.
-    let is_listed = matches!(&master.role, Role::Master { replicas } if replicas.contains(target));
+    let is_listed = master.replicas().contains(target);
     if !is_listed && see.record.address_for(old, target).is_none() {
         return refused(format!(
             "on the host of {old}, {target} is a different server: give that replica an address that leads to it from \
