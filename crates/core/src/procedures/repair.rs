@@ -78,6 +78,7 @@ impl Repair {
     /// Forgets what no longer applies.
     pub(crate) fn expire(&mut self, see: &See<'_>) {
         self.failures.expire(see);
+        self.read_only.expire(see);
     }
 
     /// Forgets all changes by hand, so that they count as new ones.

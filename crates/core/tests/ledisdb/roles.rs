@@ -148,6 +148,20 @@ fn a_second_master_is_retried_soon_however_often_it_refused() {
 }
 
 #[test]
+fn a_restarted_second_master_does_not_wait_for_the_failures_of_its_last_process() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    desk.starts(1, None);
+    desk.server(1).stays = true;
+    desk.pass(1_000);
+    desk.kill(1);
+    desk.server(1).stays = false;
+    desk.starts(1, None);
+    desk.pass(200);
+    assert!(!desk.facts(1).takes_writes());
+}
+
+#[test]
 fn a_second_master_refuses_writes_while_another_server_is_being_parted() {
     let mut desk = just_copied();
     desk.pass(1500);

@@ -25,6 +25,12 @@ use crate::watch::Watch;
 pub(super) struct ReadOnlyOrders(BTreeMap<Addr, Backoff>);
 
 impl ReadOnlyOrders {
+    /// Forgets the processes that have ended or left the group. The next one at that address is stopped at once.
+    pub(super) fn expire(&mut self, see: &See<'_>) {
+        self.0
+            .retain(|addr, _| see.watches.get(addr).is_some_and(|it| it.refused_since().is_none()));
+    }
+
     /// Stops writes on a second master, once the recorded master has confirmed its role after the second master was seen.
     /// Nothing is sent to one that `is_told` to follow right now.
     pub(super) fn order(&mut self, plan: &mut Plan<'_>, addr: &Addr, is_told: bool) {

@@ -115,6 +115,7 @@ impl Renewals {
     /// make a new copy, once for each set of data that it has.
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
+        self.0.retain(|addr, _| see.record.instances.contains_key(addr));
         for (addr, watch) in see.watches.iter() {
             let reads = watch.current().filter(|facts| facts.reads_copy());
             let Some(of) = reads.and_then(|facts| see.record.followed_by(facts)) else { continue };
