@@ -223,6 +223,13 @@ pub enum How {
     Unresolved,
 }
 
+impl How {
+    /// Whether the server answers, but executes nothing at the moment.
+    pub(crate) fn is_blocked(self) -> bool {
+        matches!(self, Self::Loading | Self::Busy)
+    }
+}
+
 /// The kind of failure of a dead instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Death {

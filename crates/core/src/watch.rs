@@ -49,6 +49,8 @@ pub struct Watch {
     /// Since when this node has lacked the files or ports for a probe.
     unprobed_since: Option<Time>,
     loading: Option<Loading>,
+    /// Since when all its answers have said that it is loading or busy.
+    blocked_since: Option<Time>,
     /// Whether the instance was away (down, silent, or restarted) since it was last seen as a replica.
     returned: bool,
     /// The last absence of the instance, and how it ended.
@@ -97,6 +99,7 @@ impl Watch {
             trouble: None,
             unprobed_since: None,
             loading: None,
+            blocked_since: None,
             returned: true,
             absence: Absence::default(),
             standing_since: now,
@@ -290,6 +293,7 @@ impl Watch {
         };
         changed |= how != self.how;
         self.how = how;
+        self.blocked_since = how.is_blocked().then(|| self.blocked_since.unwrap_or(now));
         self.detail = detail;
         // Without a run id, any closed connection may mean that the process restarted.
         let lacks_run_id = |after: &Facts| after.run_id.is_none() && trouble.is_some();

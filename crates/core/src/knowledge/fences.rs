@@ -42,6 +42,17 @@ impl See<'_> {
         self.policy.fence().and(facts.fence).is_some_and(|it| it.set.is_on() && it.online == 0)
     }
 
+    /// Whether a replica with these facts can acknowledge no write before it has a full copy, and is about to get one. It does
+    /// not report that before the copy begins, which may have to wait for a snapshot that the master is writing.
+    pub(crate) fn awaits_data(&self, addr: &Addr, facts: &Facts) -> bool {
+        let is_queued =
+            |master| self.record.is_listed_by(master, addr) && facts.needs_full_copy(master);
+        facts.has_no_data()
+            || !facts.is_master()
+                && !facts.link_up()
+                && self.facts_as_master().is_some_and(is_queued)
+    }
+
     /// Lifts the fence of the next master in the decision that elects it, because its replicas attach only after the
     /// promotion.
     pub(crate) fn lower_candidate_fence(&self, entry: &mut GroupEntry) {
@@ -100,7 +111,7 @@ impl See<'_> {
             )),
             (true, 0) => Some(format!(
                 "{master} refuses writes (min-replicas-to-write is {}) until a replica acknowledges them, or until all \
-                 replicas have been down or without data for {} s",
+                 replicas have been down, blocked or without data for {} s",
                 fence.set.to_write, fence.set.max_lag_secs
             )),
             (true, _) => None,

@@ -12,7 +12,6 @@ use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::node::NodeId;
 use crate::policy::Policy;
-use crate::record::GroupEntry;
 use crate::time::{Time, whole_millis};
 use crate::view::{Death, How, NodeView, State};
 
@@ -202,17 +201,21 @@ impl PeerReport {
             && (self.asked_at >= first_sign || policy.has(Mutation::StaleVotes))
     }
 
-    /// Whether it sees each of these instances down or without data of the group; `None` when it does not know one of them.
-    /// Seeing another of them up takes precedence.
-    pub(crate) fn sees_lost(&self, entry: &GroupEntry, instances: &[Addr]) -> Option<bool> {
-        let lacks_data = |facts: &Facts| {
-            facts.has_no_data() || !entry.shares_history(facts) && !entry.follows_master(facts)
+    /// Whether it sees each of these instances down, blocked or without data of the group; `None` when it does not know one
+    /// of them. Seeing another of them up takes precedence.
+    pub(crate) fn sees_lost(&self, see: &See<'_>, instances: &[Addr]) -> Option<bool> {
+        let lacks_data = |addr: &Addr, facts: &Facts| {
+            see.awaits_data(addr, facts)
+                || !see.record.shares_history(facts) && !see.record.follows_master(facts)
         };
         let is_lost = |addr: &Addr| {
             let sight = self.sights.get(addr)?;
             match sight.state {
                 State::Down => Some(true),
-                State::Up => Some(sight.facts.as_ref().is_some_and(|(facts, _)| lacks_data(facts))),
+                State::Up if sight.how.is_blocked() => Some(true),
+                State::Up => {
+                    Some(sight.facts.as_ref().is_some_and(|(facts, _)| lacks_data(addr, facts)))
+                }
                 State::Unknown => None,
             }
         };

@@ -172,10 +172,7 @@ impl Plan<'_> {
         self.ask_voters(since);
         let (mut votes, mut may_disagree) = (see.own_vote(), false);
         for node in see.other_voters() {
-            match see
-                .report_since(node, since)
-                .and_then(|report| report.sees_lost(&see.record, lost))
-            {
+            match see.report_since(node, since).and_then(|report| report.sees_lost(see, lost)) {
                 Some(true) => votes += 1,
                 Some(false) => may_disagree = true,
                 // It gets time to answer.

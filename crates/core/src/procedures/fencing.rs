@@ -9,23 +9,19 @@
 //! what the instance reports, and commands the difference. So nothing is lost when a leader dies between the two, and
 //! nothing is done twice.
 
-use std::time::Duration;
-
-use crate::addr::Addr;
-use crate::instance::{Facts, Fence, MinReplicas, Role};
+use crate::instance::{Fence, MinReplicas};
 use crate::knowledge::See;
 use crate::limits::FENCE_REPLICAS;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Fenced, GroupEntry, HistoryEntry, Kept, Kind, Known, Outcome};
-use crate::sentence::list;
-use crate::time::Time;
-use crate::view::State;
 
 mod leaving;
+mod lost_replicas;
 mod send;
 
 use leaving::Removal;
+use lost_replicas::{LostReplicas, are_all_copying};
 use send::FenceRetries;
 
 /// More replicas than any server has: a master with this setting accepts no writes.
@@ -36,6 +32,8 @@ const NEVER_ENOUGH: u32 = 1_000_000;
 pub(crate) struct Fences {
     /// When each instance may get its setting again.
     retries: FenceRetries,
+    /// The wait before the fence of a master without replicas is lowered.
+    lost_replicas: LostReplicas,
     /// The restoring of the settings before the group is removed.
     removal: Removal,
 }
@@ -44,6 +42,7 @@ impl Fences {
     /// Forgets what no longer applies.
     pub(crate) fn expire(&mut self, see: &See<'_>) {
         self.retries.expire(see);
+        self.lost_replicas.expire(see);
         if see.record.leaving.is_none() {
             self.removal = Removal::default();
         }
@@ -65,7 +64,7 @@ impl Fences {
         // The state of the replicas is unknown until it is known which instances belong to the master.
         let Some(facts) = see.watches.current_master(&see.record.master) else { return };
         let may_be_lost = see.is_stopped_by_fence(facts) && !see.policy.has(Mutation::FenceKept);
-        let lost = if may_be_lost { confirm_replicas_lost(plan) } else { None };
+        let lost = if may_be_lost { self.lost_replicas.confirm(plan) } else { None };
         let entry = fenced_entry(see, lost.is_some());
         if entry == *see.record {
             self.retries.send_next(plan);
@@ -94,7 +93,8 @@ fn fenced_entry(see: &See<'_>, is_lost: bool) -> GroupEntry {
                 max_lag_secs: actual.set.max_lag_secs.max(1),
             }),
             None => known.fenced.as_ref().map(|fenced| fenced.former),
-            Some(on) if !is_master || actual.online >= FENCE_REPLICAS => Some(on),
+            Some(on) if !is_master => Some(on),
+            Some(on) if actual.online >= FENCE_REPLICAS && !are_all_copying(see) => Some(on),
             Some(on) => without_replica(on, known, &actual, is_lost),
         };
         let Some(set) = set else { continue };
@@ -113,7 +113,7 @@ fn fenced_entry(see: &See<'_>, is_lost: bool) -> GroupEntry {
     entry
 }
 
-/// The setting for a master whose writes would stop at once if it were raised; `None` when it is left as it is.
+/// The setting for a master that has no replica with its data; `None` when it is left as it is.
 fn without_replica(
     on: MinReplicas,
     known: &Known,
@@ -149,58 +149,4 @@ fn propose(plan: &mut Plan<'_>, entry: GroupEntry, lost: Option<String>) {
         entry,
         history,
     );
-}
-
-/// Whether the master waits for replicas that are all lost, so that it would wait for ever; the sentence says why.
-fn confirm_replicas_lost(plan: &mut Plan<'_>) -> Option<String> {
-    let see = plan.see;
-    let master = &see.record.master;
-    let at =
-        replicas_lost_since(see)? + Duration::from_secs(see.policy.fence()?.max_lag_secs.into());
-    if see.now < at {
-        plan.wake_at(at);
-        return None;
-    }
-    // An earlier report of the master may be about a replica that is only slow.
-    plan.read(master, at)?;
-    let lost: Vec<Addr> =
-        see.other_addrs().filter(|addr| may_be_replica(see, addr)).cloned().collect();
-    if !plan.voters_see_lost(at, &lost) {
-        return None;
-    }
-    let lost = match lost.as_slice() {
-        [] => "no replica is known".to_owned(),
-        [one] => format!("its last replica {one} is down or needs a full copy"),
-        all => format!("its replicas {} are down or need full copies", list(all, ", ")?),
-    };
-    Some(format!(
-        "min-replicas-to-write of {master} is lowered to 0, because {lost} and otherwise all writes would be refused"
-    ))
-}
-
-/// Whether an instance belongs to the group, and is not an old master that cannot copy the data of the new one.
-fn may_be_replica(see: &See<'_>, addr: &Addr) -> bool {
-    see.is_ours(addr) && !see.is_stranded(addr)
-}
-
-/// Since when no instance but the master could be promoted; `None` when one could, or may be able to.
-fn replicas_lost_since(see: &See<'_>) -> Option<Time> {
-    let Role::Master { replicas } = &see.master_facts()?.role else { return None };
-    if replicas.iter().any(|addr| see.record.instance_of(addr).is_none()) {
-        return None;
-    }
-    let mut since = Time::ZERO;
-    for (addr, watch) in see.others() {
-        since = since.max(match watch.state() {
-            State::Down => watch.since(),
-            State::Up
-                if !may_be_replica(see, addr)
-                    || watch.current().is_some_and(Facts::has_no_data) =>
-            {
-                watch.standing_since()
-            }
-            State::Up | State::Unknown => return None,
-        });
-    }
-    Some(since)
 }

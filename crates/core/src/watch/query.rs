@@ -146,6 +146,11 @@ impl Watch {
         self.loading.map(|loading| loading.since)
     }
 
+    /// Since when all its answers have said that it is loading or busy.
+    pub(crate) fn blocked_since(&self) -> Option<Time> {
+        self.blocked_since
+    }
+
     /// Where an instance that is known by a name answered the last probe.
     pub(crate) fn socket(&self) -> Option<&Addr> {
         self.socket.as_deref()

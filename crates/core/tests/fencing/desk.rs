@@ -30,6 +30,10 @@ pub(crate) const OPEN: MinReplicas = MinReplicas { to_write: 0, max_lag_secs: 2 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Mood {
     Serves,
+    /// It answers that it is loading its data.
+    Loads,
+    /// It answers that a script blocks it.
+    Busy,
     Refuses,
     Silent,
 }
@@ -43,6 +47,8 @@ pub(crate) struct Server {
     pub(crate) copies: bool,
     /// Whether it can connect to its master.
     pub(crate) links: bool,
+    /// Its master lists it even without a link.
+    pub(crate) is_listed: bool,
     pub(crate) history: String,
     /// `None`: it has no such setting.
     pub(crate) set: Option<MinReplicas>,
@@ -111,6 +117,7 @@ impl Desk {
             follows,
             copies: false,
             links: true,
+            is_listed: false,
             history: "h0".to_owned(),
             set: Some(FORMER),
             file: Some(FORMER),
@@ -199,12 +206,15 @@ impl Desk {
 
     fn testimony(&self, node: &NodeId) -> Option<Testimony> {
         let (_, states) = self.voters.iter().find(|(name, _)| NodeId::new(name) == *node)?;
-        let sight = |(port, state): (&u16, &State)| Sight {
-            addr: addr(*port),
-            state: *state,
-            how: How::Replied,
-            age_ms: 0,
-            facts: (*state == State::Up).then(|| (Box::new(self.facts(*port)), 0)),
+        let sight = |(port, state): (&u16, &State)| {
+            let how = match self.servers[port].mood {
+                Mood::Loads => How::Loading,
+                Mood::Busy => How::Busy,
+                Mood::Serves | Mood::Refuses | Mood::Silent => How::Replied,
+            };
+            let serves = *state == State::Up && how == How::Replied;
+            let facts = serves.then(|| (Box::new(self.facts(*port)), 0));
+            Sight { addr: addr(*port), state: *state, how, age_ms: 0, facts }
         };
         let sights = states.iter().map(sight).collect();
         Some(Testimony { master: self.entry().master.clone(), dead: None, sights })
@@ -217,10 +227,9 @@ impl Desk {
     /// Replicas that acknowledge what this server writes.
     fn online(&self, port: u16) -> Vec<u16> {
         let of = |server: &Server| {
-            server.follows == Some(port)
-                && server.mood == Mood::Serves
-                && server.links
-                && !server.copies
+            // A replica counts as online as soon as its copy is sent.
+            let mood = if server.copies { Mood::Loads } else { Mood::Serves };
+            server.follows == Some(port) && server.mood == mood && server.links
         };
         self.servers.iter().filter(|(_, server)| of(server)).map(|(port, _)| *port).collect()
     }
@@ -238,7 +247,11 @@ impl Desk {
         let server = &self.servers[&port];
         let online = self.online(port);
         let role = match server.follows {
-            None => Role::Master { replicas: online.iter().map(|port| addr(*port)).collect() },
+            None => {
+                let listed =
+                    self.servers.iter().filter(|(port, it)| it.is_listed || online.contains(port));
+                Role::Master { replicas: listed.map(|(port, _)| addr(*port)).collect() }
+            }
             Some(of) => {
                 let up = self.servers.get(&of).is_some_and(|of| of.mood == Mood::Serves);
                 let link = match (up && server.links, server.copies) {
@@ -275,15 +288,14 @@ impl Desk {
     }
 
     fn probe(&mut self, port: u16) -> Option<Probed> {
-        match self.servers[&port].mood {
-            Mood::Serves => Some(Probed::Replied {
-                health: Health::Fine,
-                facts: Some(Box::new(self.facts(port))),
-                socket: None,
-            }),
-            Mood::Silent => None,
-            Mood::Refuses => Some(Probed::Refused),
-        }
+        let (health, facts) = match self.servers[&port].mood {
+            Mood::Serves => (Health::Fine, Some(Box::new(self.facts(port)))),
+            Mood::Loads => (Health::Loading, None),
+            Mood::Busy => (Health::Busy("BUSY".to_owned()), None),
+            Mood::Silent => return None,
+            Mood::Refuses => return Some(Probed::Refused),
+        };
+        Some(Probed::Replied { health, facts, socket: None })
     }
 
     fn obey(&mut self, port: u16, command: &Command) -> CommandResult {

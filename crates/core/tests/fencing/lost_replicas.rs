@@ -72,6 +72,68 @@ fn a_replica_in_a_full_sync_counts_as_lost() {
 }
 
 #[test]
+fn a_replica_that_loads_its_dump_or_runs_a_script_counts_as_lost() {
+    for mut desk in [Desk::fenced(1), desk_of_three(Some(State::Up), Some(State::Up))] {
+        for mood in [Mood::Loads, Mood::Busy, Mood::Loads] {
+            desk.server(2).mood = mood;
+            desk.pass(1_900);
+            assert!(!desk.takes_writes(1), "{mood:?}: each loss has its own wait");
+            desk.pass(2_000);
+            assert!(desk.takes_writes(1), "{mood:?}");
+            desk.server(2).mood = Mood::Serves;
+            desk.pass(6_000);
+            assert_fenced(&desk, 1, "it is back");
+        }
+    }
+}
+
+/// The master begins the copy only when its own `BGSAVE` has ended. Until then the replica only reports that its link is down.
+#[test]
+fn a_replica_that_waits_for_its_full_copy_to_begin_counts_as_lost() {
+    for (is_listed, history, opens) in
+        [(true, "old", true), (true, "h0", false), (false, "old", false)]
+    {
+        for mut desk in [Desk::fenced(1), desk_of_three(Some(State::Up), Some(State::Up))] {
+            let replica = desk.server(2);
+            (replica.links, replica.is_listed) = (false, is_listed);
+            replica.history = history.to_owned();
+            desk.pass(4_000);
+            assert_eq!(desk.takes_writes(1), opens, "{is_listed} {history}");
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_keeps_crashing_before_it_has_data_counts_as_lost() {
+    let mut desk = Desk::fenced(1);
+    desk.server(2).copies = true;
+    for _ in 0..3 {
+        desk.kill(2);
+        desk.start(2);
+        desk.pass(1_200);
+    }
+    assert!(desk.takes_writes(1));
+}
+
+/// A replica with too little memory dies each time that it loads the copy.
+#[test]
+fn a_master_is_not_fenced_again_before_its_replica_has_loaded_the_copy() {
+    let mut desk = Desk::fenced(1);
+    desk.server(2).copies = true;
+    for _ in 0..3 {
+        desk.pass(5_000);
+        desk.server(2).mood = Mood::Loads;
+        desk.pass(5_000);
+        desk.kill(2);
+        assert!(desk.takes_writes(1));
+        desk.start(2);
+    }
+    desk.server(2).copies = false;
+    desk.pass(2_000);
+    assert_fenced(&desk, 1, "it has everything");
+}
+
+#[test]
 fn a_replica_that_only_lost_its_link_is_waited_for() {
     let mut desk = Desk::fenced(1);
     // The replica is unreachable only briefly: afterwards it answers, has data, and could be

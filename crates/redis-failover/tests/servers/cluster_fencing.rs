@@ -111,6 +111,33 @@ fn the_next_leader_opens_a_master_whose_last_replica_is_lost() {
     writer.stop();
 }
 
+/// The only replica restarts at once, and takes long to load its dump.
+#[test]
+fn a_master_accepts_writes_while_its_last_replica_loads_its_data() {
+    let Some(network) = Network::start(3) else { return };
+    let on = |host| Options::new().on(network.host(host)).set("rdbcompression", "no");
+    let replica = on(1).set("loading-process-events-interval-bytes", "1024");
+    let mut group = Group::start_each(ServerKind::Redis, &on(0), &[replica]);
+    // With values of this size, a loading server answers after each key.
+    let fill = "for i = 1, 5000 do redis.call('SET', i, string.rep('x', 1100)) end";
+    group.master.cmd(&["EVAL", fill, "0"]);
+    let _cluster = start_guard(Cluster::plan_on(network.hosts()), &group, &ON);
+    for _ in 0..3 {
+        group.wait_in_step();
+        wait_until_fenced(&group);
+        let replica = &mut group.replicas[0];
+        replica.save();
+        replica.cmd(&["CONFIG", "SET", "key-load-delay", "20000"]);
+        replica.cmd(&["CONFIG", "REWRITE"]);
+        replica.kill9();
+        replica.restart();
+        wait_for_setting([&group.master].into_iter(), "0");
+        assert_eq!(group.master.cmd(&["SET", "key", "value"]), "OK");
+        assert_eq!(replica.info("persistence")["loading"], "1");
+        replica.cmd(&["CONFIG", "SET", "key-load-delay", "0"]);
+    }
+}
+
 /// A master that is cut off from the program and its replicas, but not from its clients, stops
 /// accepting writes by itself. When it is back, it accepts no write before it becomes a replica.
 #[test]
