@@ -1,5 +1,6 @@
 //! One scripted run, and the installations in which a script is played.
 
+use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -53,6 +54,8 @@ impl Servers {
 pub(crate) struct Incident {
     world: World,
     seed: u64,
+    /// Faults that [`Self::run_for`] injects in turn, again and again.
+    repeated: VecDeque<Fault>,
 }
 
 /// How often each case is repeated.
@@ -142,7 +145,7 @@ fn options(servers: Servers, seed: u64) -> Options {
 
 impl Incident {
     fn new(seed: u64, options: &Options) -> Self {
-        Self { world: World::new(seed, options), seed }
+        Self { world: World::new(seed, options), seed, repeated: VecDeque::new() }
     }
 
     pub(crate) fn seed(&self) -> u64 {
@@ -192,6 +195,25 @@ impl Incident {
         for fault in faults {
             self.inject(*fault);
         }
+    }
+
+    /// From now on these faults follow each other, about one per second.
+    pub(crate) fn repeat(&mut self, faults: &[Fault]) {
+        self.repeated = faults.iter().copied().collect();
+    }
+
+    pub(crate) fn run_for(&mut self, mut time: Duration) {
+        let pause = Duration::from_millis(550 + self.seed * 271 % 800);
+        while let Some(fault) = self.repeated.front().copied().filter(|_| time >= pause) {
+            self.world.run_for(pause);
+            // If that server was promoted meanwhile, its next fault would be another incident.
+            if !matches!(fault, Fault::Kill(at) | Fault::Hang(at) if at == self.recorded()) {
+                self.inject(fault);
+            }
+            self.repeated.rotate_left(1);
+            time -= pause;
+        }
+        self.world.run_for(time);
     }
 
     /// Cuts the path in both directions.

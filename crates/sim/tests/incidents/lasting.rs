@@ -24,6 +24,9 @@ enum Handicap {
     OtherBusy,
     OtherRejectsLogin,
     OtherLoading,
+    OtherKeepsCrashing,
+    OtherCrashesWhileLoading,
+    OtherKeepsHanging,
     OtherUnlinked,
     OtherUnreached,
     HeirUnreached,
@@ -34,7 +37,7 @@ enum Handicap {
 }
 
 impl Handicap {
-    const OF_SERVERS: [Self; 9] = [
+    const OF_SERVERS: [Self; 12] = [
         Self::AllDistant,
         Self::OtherSlow,
         Self::OtherDead,
@@ -42,6 +45,9 @@ impl Handicap {
         Self::OtherBusy,
         Self::OtherRejectsLogin,
         Self::OtherLoading,
+        Self::OtherKeepsCrashing,
+        Self::OtherCrashesWhileLoading,
+        Self::OtherKeepsHanging,
         Self::OtherUnlinked,
         Self::OtherUnreached,
     ];
@@ -65,6 +71,11 @@ impl Handicap {
             Self::OtherRejectsLogin => run.inject(Fault::Ail(other, Ailment::ShutOut)),
             Self::OtherLoading => run
                 .inject_all(&[Fault::Kill(other), Fault::Ail(other, Ailment::Load { ms: 60_000 })]),
+            Self::OtherKeepsCrashing => run.repeat(&[Fault::Kill(other), Fault::Return(other)]),
+            Self::OtherCrashesWhileLoading => {
+                run.repeat(&[Fault::Kill(other), Fault::Ail(other, Ailment::Load { ms: 60_000 })]);
+            }
+            Self::OtherKeepsHanging => run.repeat(&[Fault::Hang(other), Fault::Wake(other)]),
             Self::OtherUnlinked => {
                 for peer in [master, heir] {
                     run.cut(Place::Server(other), Place::Server(peer));
@@ -83,7 +94,7 @@ impl Handicap {
     }
 }
 
-/// The cases that docs/cluster.md and docs/ledisdb.md name as limits.
+/// The cases that docs/cluster.md, docs/ledisdb.md and docs/operations.md name as limits.
 type Limits = fn(Handicap, Servers) -> bool;
 
 const NO_LIMITS: Limits = |_, _| false;
@@ -102,7 +113,10 @@ fn has_one_master_after(is_limit: Limits, incident: fn(&mut Incident, Cast)) {
             }
             handicap.begin(run, cast);
             incident(run, cast);
-            run.run_for(SECOND * 25);
+            run.run_for(SECOND * 25 - SECOND / 2);
+            // A server that keeps crashing may just have restarted as a master.
+            run.repeat(&[]);
+            run.run_for(SECOND / 2);
             assert_eq!(
                 run.masters(),
                 [run.recorded()],
@@ -198,7 +212,12 @@ fn a_ring_of_replicas() {
 
 #[test]
 fn a_failover_by_hand_during_a_pause() {
-    has_one_master_after(NO_LIMITS, |run, cast| {
+    // It may have restarted as a master when the pause ends, and without histories neither of the two is adopted.
+    let limits: Limits = |handicap, servers| {
+        matches!(handicap, Handicap::OtherKeepsCrashing | Handicap::OtherCrashesWhileLoading)
+            && servers == Servers::Ledisdb
+    };
+    has_one_master_after(limits, |run, cast| {
         run.operate(Operation::Pause { ms: Some(5_000) });
         run.run_for(SECOND);
         run.wait_for_replica(cast.heir, cast.master);
@@ -206,4 +225,18 @@ fn a_failover_by_hand_during_a_pause() {
         run.run_for(SECOND);
         run.operate(Operation::PromoteByHand(cast.heir));
     });
+}
+
+#[test]
+fn a_fenced_master_does_not_wait_for_a_replica_that_cannot_acknowledge() {
+    use Handicap::{OtherBusy, OtherCrashesWhileLoading, OtherDead, OtherHung, OtherLoading};
+    for handicap in [OtherDead, OtherHung, OtherBusy, OtherLoading, OtherCrashesWhileLoading] {
+        play(&[Servers::Redis, Servers::RedisInContainers], |run| {
+            let cast = CASTS[0];
+            run.inject(Fault::Kill(cast.heir));
+            handicap.begin(run, cast);
+            run.run_for(SECOND * 10);
+            assert!(!run.server(cast.master).waits_for_replicas(), "{handicap:?}");
+        });
+    }
 }
