@@ -5,6 +5,7 @@
 
 mod classify;
 mod output;
+mod queued_settings;
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -26,6 +27,7 @@ use crate::route::Role;
 use crate::session::ClientSession;
 use crate::unanswered::FrontReply;
 use classify::FrameKind;
+use queued_settings::QueuedSettings;
 
 /// Maximum size of one read from a server.
 const REPLIES_BYTES: usize = 64 << 10;
@@ -67,6 +69,8 @@ pub(crate) struct Relay<C> {
     reservation: MemoryReservation,
     replies: ReplyScanner,
     frame: FrameKind,
+    /// Set while the frame is the reply to a transaction that contains settings.
+    queued_settings: Option<Box<QueuedSettings>>,
     /// The beginning of a frame that needs more bytes to be classified.
     received: Vec<u8>,
     /// Bytes that could not be written to the client yet.
@@ -107,6 +111,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             reservation,
             replies: ReplyScanner::default(),
             frame: FrameKind::default(),
+            queued_settings: None,
             received: Vec::new(),
             to_client: BytesMut::new(),
             client_has_to_flush: false,
@@ -169,6 +174,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         let refused = self.refused.take().unwrap_or_default();
         self.replies = ReplyScanner::default();
         self.received = Vec::new();
+        self.queued_settings = None;
         self.write_failed = false;
         self.server_has_to_flush = false;
         if cannot_resume {
@@ -425,6 +431,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             let (taken, is_whole) =
                 self.replies.advance(&bytes[at..]).map_err(|_| RelayEvent::Finished)?;
             at += taken;
+            if let Some(settings) = &mut self.queued_settings {
+                settings.read_results(&bytes[begin..at]);
+            }
             let is_for_client = match self.frame {
                 FrameKind::Answer { reply, .. } => reply == OwedReply::FromServer,
                 FrameKind::Confirmation { .. } | FrameKind::Push => true,

@@ -3,7 +3,7 @@
 use memchr::{memchr, memmem};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Relay, RelayEvent};
+use super::{QueuedSettings, Relay, RelayEvent};
 use crate::command::CommandClass;
 use crate::replies::{
     ReplyOrMessage, ReplyScanner, ServerRefusal, has_refusal, refusal, reply_or_message,
@@ -75,7 +75,11 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
                 [b'*', b'-', ..] | [b'_', ..] => true,
                 _ => reply != OwedReply::FromServer,
             };
-        Ok(Some(FrameKind::Answer { reply, is_error: is_error || is_aborted }))
+        let is_error = is_error || is_aborted;
+        if kind == Some(CommandClass::Exec) && !is_error {
+            self.queued_settings = QueuedSettings::of(&self.requests);
+        }
+        Ok(Some(FrameKind::Answer { reply, is_error }))
     }
 
     /// Completes the oldest unanswered request.
@@ -92,11 +96,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             self.session.reset();
         } else if kind == CommandClass::Setting && !is_queued && !is_error {
             self.session.record_setting(self.requests.head_bytes());
-        } else if kind == CommandClass::Exec && !is_error {
-            let queued = self.requests.queued();
-            for (_, request) in queued.filter(|(kind, _)| *kind == CommandClass::Setting) {
-                self.session.record_setting(request);
-            }
+        } else if let Some(settings) = self.queued_settings.take() {
+            settings.accepted().for_each(|request| self.session.record_setting(&request));
         }
         self.requests.mark_answered(is_error);
         // A replica accepts the `MULTI` of a replayed transaction again and again, and refuses the rest.

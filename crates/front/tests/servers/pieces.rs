@@ -136,6 +136,26 @@ async fn a_server_that_is_busy_gets_the_session_later() {
 }
 
 #[tokio::test]
+async fn a_setting_that_failed_in_a_transaction_is_not_restored_however_the_results_are_split() {
+    let select = |database| format!("*2\r\n$6\r\nSELECT\r\n$1\r\n{database}\r\n");
+    let requests = ["MULTI\r\nLRANGE a 0 1\r\n", &select(3), &select(9)].concat();
+    let queued = ["+OK\r\n", &"+QUEUED\r\n".repeat(3)].concat();
+    let results = "*3\r\n*2\r\n$2\r\n-1\r\n$0\r\n\r\n+OK\r\n-ERR DB index is out of range\r\n";
+    for cut in 0..results.len() {
+        let (mut client, mut server, mut servers) = after(&requests, &queued).await;
+        client.send("EXEC\r\n").await;
+        server.expect("EXEC\r\n").await;
+        server.send(&results[..cut]).await;
+        server.send(&results[cut..]).await;
+        client.expect(results).await;
+        drop(server);
+        client.send("GET a\r\n").await;
+        let mut next = timeout(PATIENCE, servers.recv()).await.unwrap().unwrap();
+        next.expect(&[&select(3), PING].concat()).await;
+    }
+}
+
+#[tokio::test]
 async fn refused_requests_are_repeated_however_their_replies_are_split() {
     let requests = "INCR a\r\nEXISTS a\r\nINCR b\r\nEVAL x 0\r\n";
     let replies = "-REDIRECT master:2\r\n:1\r\n-REDIRECT master:2\r\n\

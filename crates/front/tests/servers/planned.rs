@@ -21,6 +21,13 @@ const CASES: &[(&str, &str, &str, &str)] = &[
     ("WATCH l|MULTI|INCR l", "+OK +OK +QUEUED", "EXEC|INCR l", "*-1 :1"),
     ("WATCH q|INCR q|MULTI|SELECT 3|EXEC", "+OK :1 +OK +QUEUED *-1", "INCR q", ":2"),
     ("MULTI|SELECT 3|INCR r|EXEC", "+OK +QUEUED +QUEUED *2 +OK :1", "INCR r", ":2"),
+    ("SELECT 3|INCR t|MULTI|SELECT 99|EXEC", "+OK :1 +OK +QUEUED *1 -ERR", "INCR t", ":2"),
+    (
+        "MULTI|MULTI|AUTH ann wrong|SELECT 3|INCR u|EXEC",
+        "+OK -ERR +QUEUED +QUEUED +QUEUED *3 -WRONGPASS +OK :1",
+        "INCR u",
+        ":2",
+    ),
     ("HELLO 3 SETNAME bob", "%7", "INCR m|CLIENT GETNAME|HGETALL none", ":1 $3 bob %0"),
     ("", "", "INCR n|WAIT 1 9000", ":1 :1"),
     ("", "", "INCR s|SCRIPT EXISTS none", ":1 *1 :0"),
