@@ -138,8 +138,9 @@ async fn a_server_that_is_busy_gets_the_session_later() {
 #[tokio::test]
 async fn a_setting_that_failed_in_a_transaction_is_not_restored_however_the_results_are_split() {
     let select = |database| format!("*2\r\n$6\r\nSELECT\r\n$1\r\n{database}\r\n");
-    let requests = ["MULTI\r\nLRANGE a 0 1\r\n", &select(3), &select(9)].concat();
-    let queued = ["+OK\r\n", &"+QUEUED\r\n".repeat(3)].concat();
+    let requests = ["MULTI\r\nMULTI\r\nLRANGE a 0 1\r\n", &select(3), &select(9)].concat();
+    let queued =
+        ["+OK\r\n-ERR MULTI calls can not be nested\r\n", &"+QUEUED\r\n".repeat(3)].concat();
     let results = "*3\r\n*2\r\n$2\r\n-1\r\n$0\r\n\r\n+OK\r\n-ERR DB index is out of range\r\n";
     for cut in 0..results.len() {
         let (mut client, mut server, mut servers) = after(&requests, &queued).await;

@@ -23,8 +23,8 @@ const CASES: &[(&str, &str, &str, &str)] = &[
     ("MULTI|SELECT 3|INCR r|EXEC", "+OK +QUEUED +QUEUED *2 +OK :1", "INCR r", ":2"),
     ("SELECT 3|INCR t|MULTI|SELECT 99|EXEC", "+OK :1 +OK +QUEUED *1 -ERR", "INCR t", ":2"),
     (
-        "MULTI|MULTI|AUTH ann wrong|SELECT 3|INCR u|EXEC",
-        "+OK -ERR +QUEUED +QUEUED +QUEUED *3 -WRONGPASS +OK :1",
+        "MULTI|HELLO 9|SELECT 3|INCR u|EXEC",
+        "+OK +QUEUED +QUEUED +QUEUED *3 -NOPROTO +OK :1",
         "INCR u",
         ":2",
     ),
