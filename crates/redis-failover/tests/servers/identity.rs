@@ -411,6 +411,38 @@ fn a_replica_that_found_another_master_under_an_outdated_name_is_brought_back() 
     assert!(daemon.log().contains("on its host that name has led to another server"));
 }
 
+/// Only one round, because the repair waits a minute for the link.
+#[test]
+fn replicas_whose_name_of_the_master_leads_nowhere_get_its_address() {
+    let Some(network) = Network::start(4) else { return };
+    let [here, first, second, third] = [0, 1, 2, 3].map(|at| network.host(at));
+    let start = |host| Server::start(ServerKind::Redis, &Options::new().on(host).at(PORT));
+    let master = start(first);
+    let replicas = [second, third].map(|host| {
+        host.let_name_mean("db", first);
+        let replica = start(host);
+        replica.cmd(&["REPLICAOF", "db", &PORT.to_string()]);
+        replica
+    });
+    let (daemon, name) = (guard_on(here, &master.addr()), master.addr());
+    daemon.wait_until_healthy(&name, &[name.clone(), replicas[0].addr(), replicas[1].addr()]);
+    for host in [second, third] {
+        host.let_name_mean("db", here);
+    }
+    master.cmd(&["CLIENT", "KILL", "TYPE", "replica"]);
+    // Changes that have nothing to do with the link must not restart the wait.
+    let mut priorities = ["50", "100"].into_iter().cycle();
+    wait_until("both follow the address", Duration::from_secs(60) + PATIENCE, || {
+        let priority = priorities.next()?;
+        for server in replicas.iter().chain([&master]) {
+            // The repair disconnects the clients.
+            let _ = server.try_cmd(&["CONFIG", "SET", "replica-priority", priority]);
+        }
+        replicas.iter().all(|it| it.master_link() == Some((name.clone(), true))).then_some(())
+    });
+    daemon.wait_for_log(&format!("does not reach {name} as db:{PORT}"), PATIENCE);
+}
+
 #[test]
 fn a_group_that_is_added_again_is_not_looked_for_at_its_old_address() {
     let Some(network) = Network::start(3) else { return };
