@@ -62,7 +62,8 @@ impl Fault {
         Some(fault)
     }
 
-    fn server(&self) -> Option<usize> {
+    /// The server that it strikes.
+    pub(crate) fn server(&self) -> Option<usize> {
         match self {
             Self::Killed { server, .. }
             | Self::Stopped { server }

@@ -5,8 +5,9 @@
 //! must be one master, all servers must hold the same data, and every write that was acknowledged
 //! well before the first fault must still exist. If replicas copy a restarted master at once
 //! (`repl-diskless-sync-delay 0`), a busy machine may be too slow to save the data; the history
-//! must then report the loss. `SOAK_SEED` repeats a run as closely as real processes allow.
-//! `SOAK_ROUNDS` limits the number of rounds.
+//! must then report the loss. Odd seeds turn fencing on, and every server must be fenced again.
+//! `SOAK_SEED` repeats a run as closely as real processes allow. `SOAK_ROUNDS` limits the number
+//! of rounds.
 
 #![allow(clippy::print_stdout, reason = "what happens is what this program is for")]
 
@@ -49,6 +50,7 @@ struct Soak {
     /// Whether a restarted master waits for more replicas before it starts a full sync, which is
     /// the default.
     copies_late: bool,
+    is_fenced: bool,
 }
 
 fn main() {
@@ -69,7 +71,7 @@ fn main() {
 impl Soak {
     fn start(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
-        let servers = random.usize(3..=5);
+        let servers = random.usize(2..=5);
         let network = Network::start(NODES + servers).expect("hosts take root and iproute2");
         let kinds = ServerKind::all();
         let kind = kinds[random.usize(..kinds.len())];
@@ -78,7 +80,9 @@ impl Soak {
         let options: Vec<Options> = network.hosts()[NODES..]
             .iter()
             .map(|host| {
-                let keeps = if random.bool() { Options::durable() } else { Options::new() };
+                // Two faults can restart both servers of a pair, and only their disks have the data then.
+                let is_durable = random.bool() || servers == 2;
+                let keeps = if is_durable { Options::durable() } else { Options::new() };
                 keeps
                     .on(host)
                     .set("repl-ping-replica-period", "1")
@@ -87,14 +91,16 @@ impl Soak {
             })
             .collect();
         let group = Group::start_each(kind, &options[0], &options[1..]);
+        let is_fenced = seed % 2 == 1;
+        let fencing = if is_fenced { "-fencing=min-replicas" } else { "-fencing=none" };
         println!(
-            "{servers} servers, {kind:?}, repl-diskless-sync-delay {copy_delay}; {NODES} nodes"
+            "{servers} servers, {kind:?}, repl-diskless-sync-delay {copy_delay}; {NODES} nodes, {fencing}"
         );
         let cluster = Cluster::plan_on(&network.hosts()[..NODES]);
-        let cluster = common::together::start_guard(cluster, &group, &["-max_down_time=1"]);
-        let name = group.master.addr();
-        let soak =
-            Self { network, cluster, group, name, client: Client::start(), random, copies_late };
+        let cluster =
+            common::together::start_guard(cluster, &group, &["-max_down_time=1", fencing]);
+        let (name, client) = (group.master.addr(), Client::start());
+        let soak = Self { network, cluster, group, name, client, random, copies_late, is_fenced };
         soak.tell_client();
         soak
     }
@@ -117,12 +123,17 @@ impl Soak {
             }
             self.pause(0..3_000);
         }
+        // The candidate can fail during its promotion, or copy the old data of a restarted master.
+        let may_halt = !self.copies_late || faults.iter().filter_map(Fault::server).count() > 1;
         for fault in faults {
             fault.end(self);
             self.pause(0..1_000);
         }
         self.tell_client();
-        let healed_in = self.wait_until_healthy(round);
+        let healed_in = self.wait_until_healthy(round, may_halt);
+        if self.is_fenced {
+            self.wait_until_fenced(round);
+        }
         let acknowledged = self.client.rest();
         self.group.wait_in_step();
         self.compare(round);
@@ -145,7 +156,7 @@ impl Soak {
         std::thread::sleep(Duration::from_millis(self.random.u64(ms)));
     }
 
-    fn wait_until_healthy(&self, round: u64) -> Duration {
+    fn wait_until_healthy(&self, round: u64, may_halt: bool) -> Duration {
         let began_at = now();
         let count = self.group.servers().count();
         let mut said = Duration::ZERO;
@@ -166,9 +177,8 @@ impl Soak {
             if is_healthy {
                 return began_at.elapsed();
             }
-            if !self.copies_late && view.as_ref().is_some_and(|view| view["status"] == "halted") {
-                // Replicas copied the old data while one of them was promoted. An operator has to
-                // check and resume the group.
+            if may_halt && view.as_ref().is_some_and(|view| view["status"] == "halted") {
+                // An operator has to check and resume the group.
                 println!("round {round}: the group is halted, and resumed");
                 let path = format!("/v1/groups/{}/resume", self.name);
                 self.cluster.node(leader.expect("it answered")).post(&path, "");
@@ -184,6 +194,19 @@ impl Soak {
             }
             std::thread::sleep(Duration::from_millis(50));
         }
+    }
+
+    /// Waits until every server is fenced, and the master accepts writes all the same.
+    fn wait_until_fenced(&self, round: u64) {
+        let is_fenced = |server: &Server| {
+            let setting = server.try_cmd(&["CONFIG", "GET", "min-replicas-to-write"]);
+            setting.is_ok_and(|setting| setting.ends_with('1'))
+        };
+        let takes_writes = |server: &Server| server.try_cmd(&["SET", "fenced", "1"]).is_ok();
+        wait_until(&format!("round {round}: all are fenced"), PATIENCE, || {
+            (self.group.servers().all(is_fenced) && self.group.servers().any(takes_writes))
+                .then_some(())
+        });
     }
 
     /// Whether the newest failovers report a permanent loss of data.
