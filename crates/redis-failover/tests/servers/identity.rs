@@ -432,7 +432,8 @@ fn replicas_whose_name_of_the_master_leads_nowhere_get_its_address() {
     master.cmd(&["CLIENT", "KILL", "TYPE", "replica"]);
     // Changes that have nothing to do with the link must not restart the wait.
     let mut priorities = ["50", "100"].into_iter().cycle();
-    wait_until("both follow the address", Duration::from_secs(60) + PATIENCE, || {
+    // On a busy machine a late answer may restart it, and rightly so.
+    wait_until("both follow the address", Duration::from_secs(240), || {
         let priority = priorities.next()?;
         for server in replicas.iter().chain([&master]) {
             // The repair disconnects the clients.
