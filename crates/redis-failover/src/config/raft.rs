@@ -110,10 +110,10 @@ impl RaftConfig {
                 return refuse(format!("raft_cluster has {member}, which no node can connect to"));
             }
         }
-        if self.cluster.len() > MEMBERS_MAX {
+        if let Some(nodes) = self.voters().filter(|nodes| *nodes > MEMBERS_MAX) {
             return refuse(format!(
-                "raft_cluster has {} addresses, but a cluster has at most {MEMBERS_MAX} nodes",
-                self.cluster.len()
+                "raft_cluster and raft_addr name {nodes} nodes, but a cluster has at most {MEMBERS_MAX}: leave some out; a \
+                 node that replaces a member needs only one other in its list"
             ));
         }
         Ok(())

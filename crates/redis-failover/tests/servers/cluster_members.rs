@@ -100,6 +100,28 @@ fn an_added_node_catches_up_and_counts_towards_the_majority() {
     cluster.wait_masters(&[&name], PATIENCE);
 }
 
+/// Only a majority runs, with few heartbeats, because all nodes share one machine.
+#[test]
+fn a_full_cluster_accepts_a_node_only_in_place_of_another() {
+    let mut cluster = Cluster::plan(31)
+        .set("-raft_heartbeat_ms=500")
+        .set("-raft_election_min_ms=2000")
+        .set("-raft_election_max_ms=4000");
+    (0..16).for_each(|node| cluster.start(node));
+    let added = cluster.add_node();
+    cluster.set_for(added, &format!("-raft_cluster={}", cluster.id(0)));
+    cluster.start(added);
+    let asked = cluster.leader();
+    let body = format!(r#"{{"addr":"{}"}}"#, cluster.id(added));
+    let answer = cluster.node(asked).post("/v1/cluster/members", &body);
+    assert!(answer.status == 409 && answer.body.contains("at most 31 nodes"), "{}", answer.body);
+
+    let body = format!(r#"{{"addr":"{}","replaces":"{}"}}"#, cluster.id(added), cluster.id(30));
+    add(&mut cluster, asked, &body, added);
+    wait_until_caught_up(&cluster, added);
+    assert_eq!((cluster.members(asked).len(), member(&cluster, asked, 30)), (31, None));
+}
+
 /// Registers a known master, which the leader confirms after checking the record.
 fn register_known(cluster: &Cluster, node: usize, master: &str) {
     register(cluster, node, master);

@@ -126,7 +126,8 @@ impl Network {
         }
         if to != self.own {
             return RaftReply::Refused(format!(
-                "this node is the member {}, but the message is for {to}: its raft_data_dir was emptied or restored",
+                "this node is the member {}, but the message is for {to}: its raft_data_dir was emptied or restored, or \
+                 it first started after the cluster was founded",
                 self.own
             ));
         }

@@ -182,9 +182,9 @@ fn incomplete_or_invalid_raft_settings_are_refused() {
         assert!(error.starts_with(expected), "{args:?}: {error}");
         assert!(!error.contains('\n'), "{args:?}: {error}");
     }
-    let many: Vec<_> = (1..=32).map(|port| format!("a:{port}")).collect();
+    let many: Vec<_> = (1..=31).map(|port| format!("a:{port}")).collect();
     let error = with_raft_error(&[&format!("-raft_cluster={}", many.join(","))]);
-    assert!(error.ends_with("has 32 addresses, but a cluster has at most 31 nodes"), "{error}");
+    assert!(error.contains("and raft_addr name 32 nodes, but a cluster has at most 31"), "{error}");
     // Raft settings are not validated if Raft is not started.
     flags(&["-broker=none", "-raft_addr=0.0.0.0:1", "-raft_heartbeat_ms=1"]);
     let fast = ["-raft_heartbeat_ms=10", "-raft_election_min_ms=20", "-raft_election_max_ms=20.5"];
