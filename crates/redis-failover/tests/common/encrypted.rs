@@ -42,6 +42,17 @@ impl Encrypted {
         self.ports.iter().map(|port| format!("127.0.0.1:{}", port.number())).collect()
     }
 
+    /// Sets `tls-replication` on all servers, and points all but the master at this address of it.
+    pub fn replicate(&self, with_tls: &str, master: usize, addr: &str) {
+        let (host, port) = addr.split_once(':').expect("an address");
+        for (number, server) in self.group.servers().enumerate() {
+            server.cmd(&["CONFIG", "SET", "tls-replication", with_tls]);
+            if number != master {
+                server.cmd(&["REPLICAOF", host, port]);
+            }
+        }
+    }
+
     /// The server with this TLS address.
     #[track_caller]
     pub fn server(&self, addr: &str) -> &Server {

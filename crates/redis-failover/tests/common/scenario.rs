@@ -106,6 +106,15 @@ pub fn wait_for_diagnosis(daemon: &Daemon, name: &str, diagnosis: &str) -> Value
     daemon.wait_for(name, PATIENCE, |view| view["diagnosis"]["name"] == diagnosis)
 }
 
+/// Waits until a dry run of a switchover finds a candidate.
+#[track_caller]
+pub fn wait_until_switchable(daemon: &Daemon, name: &str) {
+    wait_until(&format!("{name} can be switched over"), PATIENCE, || {
+        let plan = daemon.post(&format!("/v1/groups/{name}/switchover"), r#"{"dry_run":true}"#);
+        (plan.status == 200).then_some(())
+    });
+}
+
 /// Requests a switchover. Retries if a server answered too late, because on a busy machine the
 /// switchover is then correctly refused or undone. Also retries while a repair or an election is
 /// running.
@@ -233,6 +242,13 @@ pub fn wait_until_follows(daemon: &Daemon, name: &str, replica: &Server, master:
 pub fn step_names(entry: &Value) -> Vec<&str> {
     let steps = entry["steps"].as_array().expect("the steps are a list");
     steps.iter().map(|step| step["name"].as_str().expect("a step has a name")).collect()
+}
+
+/// The servers that could not be made the master, in the order of the attempts.
+pub fn failed_servers(entry: &Value) -> Vec<&str> {
+    let steps = entry["steps"].as_array().expect("a list");
+    let failed = steps.iter().filter(|step| step["name"] == "failed");
+    failed.filter_map(|step| step["addr"].as_str()).collect()
 }
 
 /// The candidates of an entry as (address, rank, why it was refused).

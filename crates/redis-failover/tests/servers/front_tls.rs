@@ -1,4 +1,4 @@
-//! Fronts for servers that only have a TLS port.
+//! Fronts for servers with TLS.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -17,8 +17,12 @@ use tokio::runtime::Runtime;
 
 use crate::common::certificates::{Authority, text};
 use crate::common::child::{Owned, command};
+use crate::common::encrypted::Encrypted;
 use crate::common::ports::Port;
-use crate::common::{Daemon, PATIENCE, temporary_dir, wait_until};
+use crate::common::scenario::{
+    guard_by_file, switch_over, wait_until_guarded, wait_until_switchable,
+};
+use crate::common::{Daemon, PATIENCE, ServerKind, temporary_dir, wait_until};
 
 const GROUP: &str = "shop";
 
@@ -64,6 +68,27 @@ impl Server {
 fn connect(port: u16) -> Connection {
     let client = redis::Client::open(format!("redis://127.0.0.1:{port}/")).expect("a URL");
     wait_until("the front accepts connections", PATIENCE, || client.get_connection().ok())
+}
+
+/// One client at each of several fronts. All increment the same key, and none reconnects.
+struct Counter {
+    clients: Vec<Connection>,
+    count: i64,
+}
+
+impl Counter {
+    fn connect(ports: &[u16]) -> Self {
+        Self { clients: ports.iter().copied().map(connect).collect(), count: 0 }
+    }
+
+    #[track_caller]
+    fn increment(&mut self) {
+        for client in &mut self.clients {
+            let value: i64 = redis::cmd("INCR").arg("a").query(client).expect("no error");
+            self.count += 1;
+            assert_eq!(value, self.count);
+        }
+    }
 }
 
 /// Starts a front as a separate process, and keeps its log.
@@ -161,17 +186,8 @@ fn servers_that_speak_only_tls_are_reached_through_every_change_of_master() {
     let (authority, ports) = (Authority::new(), [Port::take(), Port::take()]);
     let mut stage = Stage::start(&authority, &ports[0]);
     let (_front, ..) = front(&ports[1], &stage.http(), &stage.flags);
-    let all = [ports[0].number(), ports[1].number(), stage.embedded()];
-    let mut clients = all.map(connect);
-    let mut count = 0;
-    let mut increment = || {
-        for client in &mut clients {
-            let value: i64 = redis::cmd("INCR").arg("a").query(client).expect("no error");
-            count += 1;
-            assert_eq!(value, count);
-        }
-    };
-    increment();
+    let mut counter = Counter::connect(&[ports[0].number(), ports[1].number(), stage.embedded()]);
+    counter.increment();
     let group = GroupName::new(GROUP).expect("a name");
     let old = stage.wait_until_whole().master.clone();
     let limit = Duration::from_secs(5);
@@ -179,16 +195,16 @@ fn servers_that_speak_only_tls_are_reached_through_every_change_of_master() {
         let switched = stage.runtime.block_on(stage.guard.switchover(&group, None, limit, false));
         switched.ok().filter(|done| done.outcome == Some(redis_failover::view::Outcome::Done))
     });
-    increment();
+    counter.increment();
     let new = stage.wait_until_whole().master.clone();
     assert_ne!(new, old);
     let master = stage.servers.iter_mut().find(|server| server.addr() == new.to_string());
     let master = master.expect("one of the two");
     master.process.kill9();
-    increment();
+    counter.increment();
     master.process = Server::launch(master.dir.path());
     stage.wait_until_whole();
-    increment();
+    counter.increment();
 }
 
 #[test]
@@ -223,4 +239,50 @@ fn a_mismatch_of_tls_says_what_to_change() {
     }
     let value: i64 = redis::cmd("INCR").arg("a").query(&mut connect(port.number())).expect("ours");
     assert_eq!(value, 1, "what was refused was not executed");
+}
+
+/// The steps of `docs/security.md`, with one client at a front of the node and one at a `front` command.
+#[test]
+fn clients_stay_connected_while_their_group_moves_to_tls() {
+    let (authority, ports) = (Authority::new(), [Port::take(), Port::take()]);
+    let mut servers = Encrypted::start(ServerKind::Redis, &authority, "127.0.0.1", 2);
+    let (plain, encrypted) = (servers.group.addrs(), servers.addrs());
+    servers.replicate("no", 0, &plain[0]);
+    let (cert, key) = authority.sign("node");
+    let ca = authority.file();
+    let settings = [
+        ("redis_tls", "prefer"),
+        ("redis_ca_file", text(&ca)),
+        ("redis_cert_file", text(&cert)),
+        ("redis_key_file", text(&key)),
+    ];
+    let daemon = guard_by_file(&format!(
+        "cooldown = 0\n{}[[group]]\nname = '{GROUP}'\nmaster = '{}'\n\
+         [[front]]\nlisten = '127.0.0.1:{}'\ngroup = '{GROUP}'\n",
+        settings.map(|(key, value)| format!("{key} = '{value}'\n")).concat(),
+        plain[0],
+        ports[0].number()
+    ));
+    wait_until_guarded(&daemon, GROUP, &plain);
+    let flags = settings.map(|(key, value)| format!("--{key}={value}"));
+    let (_front, ..) = front(&ports[1], &daemon.http().to_string(), &flags);
+    let mut counter = Counter::connect(&ports.each_ref().map(Port::number));
+    counter.increment();
+
+    servers.replicate("yes", 0, &encrypted[0]);
+    counter.increment();
+    wait_until_guarded(&daemon, GROUP, &encrypted[1..]);
+    wait_until_switchable(&daemon, GROUP);
+    let new =
+        switch_over(&daemon, GROUP, "")["new_master"].as_str().expect("an address").to_owned();
+    counter.increment();
+    wait_until_guarded(&daemon, GROUP, &encrypted);
+
+    servers.group.wait_in_step();
+    for server in servers.group.servers() {
+        server.cmd(&["CONFIG", "SET", "port", "0"]);
+    }
+    let master = encrypted.iter().position(|addr| *addr == new).expect("it has a TLS port");
+    servers.group.server_mut(&plain[master]).kill9();
+    counter.increment();
 }

@@ -14,7 +14,7 @@ use common::encrypted::Encrypted;
 use common::ports::Port;
 use common::scenario::{
     assert_left_alone, failovers, on_each_kind, switch_over, wait_for_demotion, wait_for_failover,
-    wait_until_guarded,
+    wait_until_guarded, wait_until_switchable,
 };
 use common::secure::Secure;
 use common::{Agree, Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
@@ -183,20 +183,12 @@ fn a_group_is_moved_from_tls_and_to_it() {
     for (master, setting, from, to) in
         [(0, "no", &encrypted, &plain), (1, "yes", &plain, &encrypted)]
     {
-        let (host, port) = to[master].split_once(':').expect("an address");
-        for (number, server) in servers.group.servers().enumerate() {
-            server.cmd(&["CONFIG", "SET", "tls-replication", setting]);
-            if number != master {
-                server.cmd(&["REPLICAOF", host, port]);
-            }
-        }
+        servers.replicate(setting, master, &to[master]);
         let mut halfway = to.clone();
         halfway[master].clone_from(&from[master]);
         wait_for_instances(&daemon, name, &halfway);
-        wait_until("the other port of the master is known", PATIENCE, || {
-            let plan = daemon.post(&format!("/v1/groups/{name}/switchover"), r#"{"dry_run":true}"#);
-            (plan.status == 200).then_some(())
-        });
+        // The other port of the master has to be known first.
+        wait_until_switchable(&daemon, name);
         assert_eq!(switch_over(&daemon, name, "")["new_master"], to[1 - master]);
         wait_for_instances(&daemon, name, to);
         let view = daemon.group(name).expect("it is guarded");
