@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::netns::Host;
 use crate::common::{
-    Cluster, Daemon, Group, Network, Options, Server, Writer, now, scenario, together, wait_until,
+    Cluster, Daemon, Group, Network, Options, Writer, now, scenario, together, wait_until,
 };
 use crate::scenario::{Bench, RECOVERY_LIMIT, ms, progress, settle};
 use crate::table::{Row, Target};
@@ -97,7 +97,7 @@ fn restart(bench: &Bench, settings: &[&str], run: usize) -> (f64, f64) {
     scenario::wait_until_guarded(&daemon, &name, &group.addrs());
     let on = settings.contains(&ON[2]);
     if on {
-        wait_until_fenced(&group);
+        group.wait_until_fenced();
     }
     let mut writer = Writer::start(&group);
     settle(run);
@@ -124,7 +124,7 @@ fn cut_off(bench: &Bench, run: usize) -> Option<(f64, f64)> {
     let name = group.master.addr();
     let cluster = Cluster::plan_on(&network.hosts()[..1]).with_binary(&bench.binary);
     let _cluster = together::start_guard(cluster, &group, &ON);
-    wait_until_fenced(&group);
+    group.wait_until_fenced();
     let mut writer = Writer::start(&group);
     let master: Vec<&Host> = vec![network.host(1)];
     let others: Vec<&Host> = [0, 2, 3].map(|host| network.host(host)).into();
@@ -150,14 +150,4 @@ fn cut_off(bench: &Bench, run: usize) -> Option<(f64, f64)> {
 fn count(writer: &Writer, addr: &str, since: Instant) -> f64 {
     let writes = writer.acknowledged_after(addr, since).len();
     f64::from(u32::try_from(writes).expect("a run is short"))
-}
-
-fn wait_until_fenced(group: &Group) {
-    let fenced = |server: &Server| {
-        server.config_text().contains("min-replicas-to-write 1")
-            && server.cmd(&["CONFIG", "GET", "min-replicas-to-write"]).ends_with('1')
-    };
-    wait_until("every server is fenced", RECOVERY_LIMIT, || {
-        group.servers().all(fenced).then_some(())
-    });
 }

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use client::{Client, key_of};
-use common::scenario::failovers;
+use common::scenario::{failed_servers, failovers};
 use common::{Cluster, Group, Network, Options, PATIENCE, Server, ServerKind, now, wait_until};
 use fault::Fault;
 
@@ -123,16 +123,20 @@ impl Soak {
             }
             self.pause(0..3_000);
         }
-        // The candidate can fail during its promotion, or copy the old data of a restarted master.
-        let may_halt = !self.copies_late || faults.iter().filter_map(Fault::server).count() > 1;
+        let addrs = self.group.addrs();
+        let struck: Vec<&str> =
+            faults.iter().filter_map(Fault::server).map(|server| addrs[server].as_str()).collect();
         for fault in faults {
             fault.end(self);
             self.pause(0..1_000);
         }
         self.tell_client();
-        let healed_in = self.wait_until_healthy(round, may_halt);
+        let healed_in = self.wait_until_healthy(round, &struck);
         if self.is_fenced {
-            self.wait_until_fenced(round);
+            self.group.wait_until_fenced();
+            wait_until(&format!("round {round}: the master accepts writes"), PATIENCE, || {
+                self.group.servers().find(|server| server.try_cmd(&["SET", "fenced", "1"]).is_ok())
+            });
         }
         let acknowledged = self.client.rest();
         self.group.wait_in_step();
@@ -156,7 +160,7 @@ impl Soak {
         std::thread::sleep(Duration::from_millis(self.random.u64(ms)));
     }
 
-    fn wait_until_healthy(&self, round: u64, may_halt: bool) -> Duration {
+    fn wait_until_healthy(&self, round: u64, struck: &[&str]) -> Duration {
         let began_at = now();
         let count = self.group.servers().count();
         let mut said = Duration::ZERO;
@@ -177,11 +181,8 @@ impl Soak {
             if is_healthy {
                 return began_at.elapsed();
             }
-            if may_halt && view.as_ref().is_some_and(|view| view["status"] == "halted") {
-                // An operator has to check and resume the group.
-                println!("round {round}: the group is halted, and resumed");
-                let path = format!("/v1/groups/{}/resume", self.name);
-                self.cluster.node(leader.expect("it answered")).post(&path, "");
+            if view.as_ref().is_some_and(|view| view["status"] == "halted") {
+                self.resume(round, leader.expect("it answered"), struck);
             }
             if began_at.elapsed() > said + SLOW {
                 said = began_at.elapsed();
@@ -196,17 +197,19 @@ impl Soak {
         }
     }
 
-    /// Waits until every server is fenced, and the master accepts writes all the same.
-    fn wait_until_fenced(&self, round: u64) {
-        let is_fenced = |server: &Server| {
-            let setting = server.try_cmd(&["CONFIG", "GET", "min-replicas-to-write"]);
-            setting.is_ok_and(|setting| setting.ends_with('1'))
-        };
-        let takes_writes = |server: &Server| server.try_cmd(&["SET", "fenced", "1"]).is_ok();
-        wait_until(&format!("round {round}: all are fenced"), PATIENCE, || {
-            (self.group.servers().all(is_fenced) && self.group.servers().any(takes_writes))
-                .then_some(())
-        });
+    /// Resumes the halted group, as an operator would. It may halt only if the candidate failed
+    /// during its promotion, or copied the old data of a restarted master.
+    fn resume(&self, round: u64, leader: usize, struck: &[&str]) {
+        let node = self.cluster.node(leader);
+        let history = node.history(&self.name);
+        let entry = history.iter().find(|entry| entry["outcome"] == "failed");
+        let entry = entry.expect("a halt has its entry");
+        assert!(
+            !self.copies_late || failed_servers(entry).iter().any(|addr| struck.contains(addr)),
+            "round {round}: the group is halted, though no candidate had a fault: {entry:#}"
+        );
+        println!("round {round}: the group is halted, and resumed");
+        node.post(&format!("/v1/groups/{}/resume", self.name), "");
     }
 
     /// Whether the newest failovers report a permanent loss of data.

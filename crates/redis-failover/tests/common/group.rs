@@ -77,6 +77,17 @@ impl Group {
         }
     }
 
+    /// Waits until every server is fenced, and will be after a restart too.
+    #[track_caller]
+    pub fn wait_until_fenced(&self) {
+        for server in self.servers() {
+            wait_until(&format!("{} is fenced", server.addr()), PATIENCE, || {
+                let is_saved = server.config_text().contains("min-replicas-to-write 1\n");
+                (is_saved && server.setting("min-replicas-to-write")? == "1").then_some(())
+            });
+        }
+    }
+
     /// Waits until the offsets of all servers are equal and above 0. A master without replicas does
     /// not advance its offset.
     #[track_caller]

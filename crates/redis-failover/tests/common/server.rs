@@ -397,6 +397,11 @@ impl Server {
         });
     }
 
+    /// The value of a setting. `None` if the server does not answer.
+    pub fn setting(&self, name: &str) -> Option<String> {
+        Some(self.try_cmd(&["CONFIG", "GET", name]).ok()?.lines().nth(1)?.to_owned())
+    }
+
     /// For a replica: (address of its master, whether its link is up).
     pub fn master_link(&self) -> Option<(String, bool)> {
         let info = self.info("replication");

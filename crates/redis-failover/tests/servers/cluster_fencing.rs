@@ -19,27 +19,14 @@ const COUNTING: Duration = Duration::from_secs(8);
 /// Far longer than a master that is cut off takes writes.
 const CUT: Duration = Duration::from_secs(20);
 
-fn to_write(server: &Server) -> String {
-    let reply = server.try_cmd(&["CONFIG", "GET", "min-replicas-to-write"]).unwrap_or_default();
-    reply.lines().nth(1).unwrap_or_default().to_owned()
-}
-
 #[track_caller]
 fn wait_for_setting<'a>(servers: impl Iterator<Item = &'a Server>, wanted: &str) {
     for server in servers {
         let what = format!("min-replicas-to-write of {} is {wanted}", server.addr());
-        wait_until(&what, PATIENCE, || (to_write(server) == wanted).then_some(()));
+        wait_until(&what, PATIENCE, || {
+            server.setting("min-replicas-to-write").filter(|it| it == wanted)
+        });
     }
-}
-
-/// Waits until the setting is in the file, so that it survives a restart of the server.
-#[track_caller]
-fn wait_until_fenced(group: &Group) {
-    wait_for_setting(group.servers(), "1");
-    wait_until("it is in every file", PATIENCE, || {
-        let written = |server: &Server| server.config_text().contains("min-replicas-to-write 1");
-        group.servers().all(written).then_some(())
-    });
 }
 
 /// The leader dies with the master, and the next leader dies during the failover. The old master
@@ -49,7 +36,7 @@ fn a_fence_outlasts_the_leaders_that_set_it() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let name = group.master.addr();
     let mut cluster = guard(&group, &ON);
-    wait_until_fenced(&group);
+    group.wait_until_fenced();
     let mut writer = Writer::start(&group);
     let leader = cluster.leader();
     cluster.kill9(leader);
@@ -60,7 +47,7 @@ fn a_fence_outlasts_the_leaders_that_set_it() {
     let restarted_at = now();
     group.master.restart();
     wait_until_settled(&cluster, &name, &group.servers().collect::<Vec<_>>(), &gap.addr);
-    wait_until_fenced(&group);
+    group.wait_until_fenced();
     writer.stop();
     assert_eq!(writer.acknowledged_after(&name, dead_at).len(), 0);
     assert!(!writer.acknowledged_after(&gap.addr, restarted_at).is_empty());
@@ -89,7 +76,7 @@ fn the_next_leader_opens_a_master_whose_last_replica_is_lost() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let mut cluster = guard(&group, &ON);
-    wait_until_fenced(&group);
+    group.wait_until_fenced();
     let mut writer = Writer::start(&group);
     group.replicas[0].kill9();
     let leader = cluster.leader();
@@ -124,7 +111,7 @@ fn a_master_accepts_writes_while_its_last_replica_loads_its_data() {
     let _cluster = start_guard(Cluster::plan_on(network.hosts()), &group, &ON);
     for _ in 0..3 {
         group.wait_in_step();
-        wait_until_fenced(&group);
+        group.wait_until_fenced();
         let replica = &mut group.replicas[0];
         replica.save();
         replica.cmd(&["CONFIG", "SET", "key-load-delay", "20000"]);
@@ -148,7 +135,7 @@ fn a_master_that_is_cut_off_stops_accepting_writes_and_never_resumes() {
     let group = Group::start_each(ServerKind::Redis, &servers[0], &servers[1..]);
     let name = group.master.addr();
     let cluster = start_guard(Cluster::plan_on(&network.hosts()[..1]), &group, &ON);
-    wait_until_fenced(&group);
+    group.wait_until_fenced();
     let mut writer = Writer::start(&group);
     let others = [0, 2, 3].map(|host| network.host(host));
     network.split(&[network.host(1)], &others);

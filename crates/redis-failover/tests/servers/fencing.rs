@@ -29,10 +29,7 @@ const RESTART_AFTER: Duration = Duration::from_secs(2);
 /// The server's setting: the required number of replicas, and the maximum age of their
 /// acknowledgements.
 fn setting(server: &Server) -> (u32, u32) {
-    let read = |name: &str| {
-        let reply = server.try_cmd(&["CONFIG", "GET", name]).unwrap_or_default();
-        reply.lines().nth(1).and_then(|value| value.parse().ok()).unwrap_or(u32::MAX)
-    };
+    let read = |name| server.setting(name).and_then(|value| value.parse().ok()).unwrap_or(u32::MAX);
     (read("min-replicas-to-write"), read("min-replicas-max-lag"))
 }
 
@@ -45,11 +42,9 @@ fn wait_for_setting(server: &Server, wanted: (u32, u32)) {
 /// Waits until every server is fenced, also after its restart, and the program says so.
 #[track_caller]
 fn wait_until_fenced(daemon: &Daemon, name: &str, group: &Group) -> Value {
+    group.wait_until_fenced();
     for server in group.servers() {
         wait_for_setting(server, FENCED);
-        wait_until("it is in the file", PATIENCE, || {
-            server.config_text().contains("min-replicas-to-write 1").then_some(())
-        });
     }
     daemon.wait_for(name, PATIENCE, |view| view["fencing"]["min_replicas"] == 1)
 }

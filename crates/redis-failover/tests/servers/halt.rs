@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use common::daemon::instance;
 use common::scenario::{
-    failovers, guard_with, holds, on_each_kind, play, times_told, wait_for_entry,
+    failed_servers, failovers, guard_with, holds, on_each_kind, play, times_told, wait_for_entry,
     wait_for_failover, wait_until_follows, wait_until_guarded,
 };
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
@@ -40,13 +40,6 @@ fn lose_the_promotion(group: &mut Group, daemon: &Daemon, candidate: &str) -> bo
     })
 }
 
-/// The instances of the failed attempts, in order.
-fn attempts(entry: &Value) -> Vec<&str> {
-    let steps = entry["steps"].as_array().expect("a list");
-    let failed = steps.iter().filter(|step| step["name"] == "failed");
-    failed.filter_map(|step| step["addr"].as_str()).collect()
-}
-
 #[test]
 fn a_candidate_whose_promotion_stays_unknown_is_given_up_for_the_next_and_demoted_when_it_wakes() {
     on_each_kind(|kind| {
@@ -68,7 +61,7 @@ fn a_candidate_whose_promotion_stays_unknown_is_given_up_for_the_next_and_demote
                 (&"done".into(), &2.into()),
                 "{entry:#}"
             );
-            assert_eq!(attempts(&entry).first(), Some(&&*lost), "{entry:#}");
+            assert_eq!(failed_servers(&entry).first(), Some(&&*lost), "{entry:#}");
             let gap = entry["write_gap_ms"].as_f64().expect("it is known");
             assert!((1000.0..10_000.0).contains(&gap), "promote_timeout is 1 s: {gap}");
             daemon.wait_for_log("was abandoned", PATIENCE);
@@ -130,7 +123,7 @@ fn a_failover_that_failed_halts_the_group_until_it_is_resumed() {
         assert!(idle.contains("halted"), "{idle}");
         let entry = wait_for_failover(&daemon, &name);
         assert_eq!((&entry["outcome"], &entry["new_master"]), (&"failed".into(), &Value::Null));
-        assert_eq!(attempts(&entry), [&*candidate]);
+        assert_eq!(failed_servers(&entry), [&*candidate]);
         let health = daemon.get("/v1/health");
         let problems = health.json["problems"].to_string();
         assert!(problems.contains("halted") && problems.contains(&name), "{problems}");
@@ -219,7 +212,7 @@ fn with_retry_a_failed_failover_is_tried_again_without_an_operator() {
                 return false;
             }
             let entry = wait_for_entry(&daemon, &name, ("failover", &name, "failed"));
-            assert_eq!(attempts(&entry), [&*candidate]);
+            assert_eq!(failed_servers(&entry), [&*candidate]);
             let view = daemon.group(&name).expect("it is guarded");
             assert_eq!((&view["status"], &view["master"]), (&"active".into(), &(&*name).into()));
             group.replicas[0].cont();
@@ -290,7 +283,7 @@ fn a_failover_step_that_fails_once_is_retried() {
                 "{point}"
             );
             if point == "after-first-repoint" {
-                assert!(attempts(&entry).is_empty(), "unknown is not failed: {entry:#}");
+                assert!(failed_servers(&entry).is_empty(), "unknown is not failed: {entry:#}");
             }
             group.server(&new).wait_for_role("master");
             for replica in group.replicas.iter().filter(|replica| replica.addr() != new) {
