@@ -14,6 +14,7 @@ use crate::node::NodeId;
 use crate::policy::Policy;
 use crate::time::{Time, whole_millis};
 use crate::view::{Death, How, NodeView, State};
+use crate::watch::Watch;
 
 /// The present leadership.
 #[derive(Debug)]
@@ -152,13 +153,21 @@ impl See<'_> {
         })
     }
 
-    /// What the other nodes said of an instance when they were asked last, for people.
+    /// What the other nodes said of an instance when they were asked last, for people. An old answer is left out if this
+    /// node has seen the instance fail or return since.
     pub(crate) fn peer_views(&self, addr: &Addr) -> impl Iterator<Item = NodeView> {
-        self.term.reports.iter().filter_map(move |(node, report)| {
-            let Sight { state, how, age_ms, .. } = *report.sights.get(addr)?;
-            let age_ms = age_ms.saturating_add(whole_millis(self.now.since(report.answered_at)));
-            Some(NodeView { node: node.clone(), state, how, age_ms })
-        })
+        let changed_at = self.watches.get(addr).map(Watch::since);
+        let is_current = move |report: &PeerReport| {
+            report.is_fresh(self) || Some(report.answered_at) >= changed_at
+        };
+        self.term.reports.iter().filter(move |(_, report)| is_current(report)).filter_map(
+            move |(node, report)| {
+                let Sight { state, how, age_ms, .. } = *report.sights.get(addr)?;
+                let age_ms =
+                    age_ms.saturating_add(whole_millis(self.now.since(report.answered_at)));
+                Some(NodeView { node: node.clone(), state, how, age_ms })
+            },
+        )
     }
 }
 

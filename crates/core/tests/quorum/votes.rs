@@ -131,6 +131,29 @@ fn a_hint_does_not_turn_voters_that_see_the_master_up_into_silent_ones() {
 }
 
 #[test]
+fn what_voters_saw_in_an_earlier_outage_is_not_shown_in_the_next() {
+    let mut desk = Desk::new();
+    let healthy = desk.servers[&MASTER].clone();
+    // The replicas keep their links, so the master is not replaced.
+    desk.servers.insert(MASTER, Server::Silent);
+    desk.pass(5000);
+    for voter in ["b", "c"] {
+        let seen = sight(MASTER, Role::Master { replicas: Vec::new() });
+        let down = Sight { state: State::Down, facts: None, ..seen };
+        desk.testify_with(voter, 1, desk.now, Some(Death::Hung), vec![down]);
+    }
+    assert!(desk.view().quorum_sees_master_down());
+    desk.servers.insert(MASTER, healthy);
+    desk.pass(10_000);
+    assert_eq!(desk.view().instances[0].views.len(), 1, "this node has seen it return");
+
+    desk.servers.insert(MASTER, Server::Silent);
+    desk.pass(5000);
+    let view = desk.view();
+    assert!(view.master_if_down().is_some() && !view.quorum_sees_master_down(), "{view:?}");
+}
+
+#[test]
 fn a_follower_that_was_paused_does_not_vote_with_its_old_view() {
     let mut desk = Desk::new();
     desk.handle(Event::Leadership(Leadership::Follower { leader: node("b") }));
