@@ -13,10 +13,10 @@ pub(crate) const REQUESTS_WAITING_MAX: usize = 256;
 /// history shows the end then.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often a request looks for a leader, and the pause between: 1.5 s in total. An election with the default times
-/// takes 450 to 600 ms, and a second one may be necessary.
-const LEADER_RETRIES_MAX: u32 = 30;
-const LEADER_RETRY: Duration = Duration::from_millis(50);
+/// How often a request is repeated, and the pause between: 1.5 s in total. An election with the default times takes 450
+/// to 600 ms, and a second one may be necessary.
+const RETRIES_MAX: u32 = 30;
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Why a request was not carried out. Nothing was changed, unless the code is [`RefusalCode::UnknownOutcome`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -84,18 +84,22 @@ impl Requests {
         timeout(limit, self.send_with_retries(request)).await.ok().flatten()
     }
 
-    /// Retries while there is no leader, so that clients get no error because of an election. That is safe, because
-    /// nothing is done without a leader.
+    /// Retries while there is no leader, so that clients get no error because of an election. A registration also waits
+    /// for the removal that precedes it in a renaming. Nothing was done after either refusal.
     async fn send_with_retries(&self, request: Request) -> Option<Answer> {
+        let adds = matches!(request, Request::Add(_) | Request::AddPaused { .. });
+        let is_temporary =
+            |code| code == RefusalCode::NoLeader || adds && code == RefusalCode::Busy;
         let mut retries = 0;
         loop {
             let answer = self.send_once(request.clone(), false).await;
-            let led = !matches!(answer, Some(Answer::Refused { code: RefusalCode::NoLeader, .. }));
-            if led || retries == LEADER_RETRIES_MAX {
+            let is_early =
+                matches!(answer, Some(Answer::Refused { code, .. }) if is_temporary(code));
+            if !is_early || retries == RETRIES_MAX {
                 return answer;
             }
             retries += 1;
-            sleep(LEADER_RETRY).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 

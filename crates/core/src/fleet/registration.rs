@@ -23,9 +23,18 @@ impl Fleet {
         let mut taken: BTreeSet<Addr> = BTreeSet::new();
         for spec in specs {
             if let Some(owner) = self.owner_of(&spec.master, going) {
-                if let Some(stays) = self.cancel_removal(&owner).filter(|_| !named.contains(&owner))
-                {
-                    named.insert(owner);
+                let Some(stays) = self.cancel_removal(&owner) else { continue };
+                if spec.name.as_ref().is_some_and(|name| *name != owner) {
+                    return Err((
+                        RefusalCode::Busy,
+                        format!(
+                            "{} belongs to the group {owner}, which is being removed: try again when the settings of its \
+                             servers are restored; nothing was added",
+                            spec.master
+                        ),
+                    ));
+                }
+                if named.insert(owner) {
                     changes.push(stays);
                 }
                 continue;

@@ -1,5 +1,7 @@
 //! Servers get their own setting back when a group is removed, or fencing is turned off.
 
+use failover_core::event::RefusalCode;
+
 use super::*;
 
 #[test]
@@ -42,6 +44,20 @@ fn a_group_that_is_being_removed_is_hidden_and_can_be_added_again() {
     desk.server(3).mood = Mood::Serves;
     desk.pass(10_000);
     assert_fenced(&desk, 1, "it is guarded again");
+}
+
+#[test]
+fn a_group_that_is_being_removed_does_not_return_when_it_is_added_under_another_name() {
+    let mut desk = Desk::fenced(2);
+    desk.server(3).mood = Mood::Silent;
+    desk.pass(10);
+    assert_eq!(desk.ask(Request::Remove(vec![group().to_string()])), Answer::Done);
+    let name = GroupName::new("renamed").expect("a name");
+    let answer = desk.ask(Request::Add(vec![GroupSpec { name: Some(name), ..spec() }]));
+    assert!(matches!(answer, Answer::Refused { code: RefusalCode::Busy, .. }), "{answer:?}");
+    desk.server(3).mood = Mood::Serves;
+    desk.pass(10_000);
+    assert!(!desk.entry_is_there());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Playbooks that remove and add groups, and a failover that cannot begin.
 
 use super::talk::{Said, Talk};
-use super::{AFTER_REMOVAL, node, three_nodes};
+use super::{AFTER_REMOVAL, node, node_with, three_nodes};
 use crate::common::daemon::instance;
 use crate::common::scenario::holds_for;
 use crate::common::together::register;
@@ -14,14 +14,19 @@ fn ok() -> Said {
 #[test]
 fn a_group_is_renamed_by_removing_it_and_monitoring_its_master_again() {
     let group = Group::start(ServerKind::Redis, 1);
-    let (daemon, addr) = node(&group);
-    let mut talk = Talk::to(&addr);
-    for (old, new) in [("cache", "a"), ("a", "b"), ("b", "cache")] {
-        assert_eq!(talk.ask(&format!("SENTINEL REMOVE {old}")), ok());
-        let monitor = format!("SENTINEL MONITOR {new} 127.0.0.1 {} 1", group.master.port());
-        assert_eq!(talk.ask(&monitor), ok());
-        daemon.wait_until_healthy(new, &group.addrs());
-        assert_eq!(daemon.group(old), None);
+    for fencing in ["none", "min-replicas"] {
+        let (daemon, addr) = node_with(&group, &format!("fencing = '{fencing}'"));
+        let mut talk = Talk::to(&addr);
+        for (old, new) in [("cache", "a"), ("a", "b"), ("b", "cache")] {
+            if fencing != "none" {
+                group.wait_until_fenced();
+            }
+            assert_eq!(talk.ask(&format!("SENTINEL REMOVE {old}")), ok());
+            let monitor = format!("SENTINEL MONITOR {new} 127.0.0.1 {} 1", group.master.port());
+            assert_eq!(talk.ask(&monitor), ok(), "fencing {fencing}");
+            daemon.wait_until_healthy(new, &group.addrs());
+            assert_eq!(daemon.group(old), None);
+        }
     }
 }
 
