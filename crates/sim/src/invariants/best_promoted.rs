@@ -189,7 +189,15 @@ impl BestPromoted {
         // If the master restarted empty, the data that a replica loaded from its own disk is the better choice.
         let emptied = truth.had_lost_its_data(master, truth.now - RECENT_IF_EMPTIED);
         let kept = truth.servers[chosen].data().len();
-        let rescues = emptied && kept > 0 && truth.servers[chosen].priority() > 0;
+        // So is a dump of a later history than the master's. No node can tell that nothing was written in between.
+        let has_later_dump = !truth.servers[chosen].is_synced()
+            && truth.servers[master].running() == ProcessState::Up
+            && truth.servers[master]
+                .second_replid()
+                .is_some_and(|loaded| loaded != self.last_read_replid)
+            && truth.servers[chosen].replid() == self.last_read_replid;
+        let rescues =
+            (emptied || has_later_dump) && kept > 0 && truth.servers[chosen].priority() > 0;
         if settled
             && !rescues
             && let Err(why) = self.check_eligible(chosen, master, truth)

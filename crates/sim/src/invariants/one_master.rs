@@ -174,12 +174,9 @@ impl OneMaster {
             let server = &truth.servers[index];
             let is_master = server.role() == ModelRole::Master;
             let by_hand = truth.changed_by_hand[index] && is_master;
-            // A restart of LedisDB with its data and its role cannot be told from a hang.
-            let seems_the_same = |life| {
-                life == server.life() || server.is_ledisdb() && server.started_empty_at().is_none()
-            };
+            let has_kept_data = |life| life == server.life() || server.started_empty_at().is_none();
             self.substitute_in[index]
-                .take_if(|life| index == recorded || !is_master || !seems_the_same(*life));
+                .take_if(|life| index == recorded || !is_master || !has_kept_data(*life));
             if by_hand && (has_restarted || !serves(recorded) || !reached(recorded)) {
                 self.substitute_in[index] = Some(server.life());
             }
