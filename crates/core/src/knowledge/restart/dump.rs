@@ -9,8 +9,8 @@ use crate::record::Status;
 use crate::time::Time;
 use crate::watch::Watch;
 
-/// For how long a master is replaced because its dump may be old. After that, its new writes count for more.
-const UNDATED_DOUBT: Duration = Duration::from_secs(5);
+/// For how long a master is replaced because its dump is old or may be, whatever was written to it since.
+const DUMP_DOUBT: Duration = Duration::from_secs(5);
 
 impl See<'_> {
     /// Whether the restarted master continued the history of an instance. If it restarted as a replica, it is still on that
@@ -50,7 +50,19 @@ impl See<'_> {
                     && self.unknown_dump_is_older(restarted, other.offset, heard_at)
             }
         };
-        is_newer && other.replication_id.is_some()
+        is_newer && other.replication_id.is_some() && !self.has_outgrown(restarted, master, other)
+    }
+
+    /// Whether more was written to the master since its restart than an instance has beyond its dump. A pause can delay
+    /// the verdict for that long.
+    fn has_outgrown(&self, restarted: &Watch, master: &Facts, other: &Facts) -> bool {
+        let Some(loaded) = master.second_offset.filter(|_| master.is_master()) else {
+            return false;
+        };
+        // A history that does not continue the dump's has counted from zero.
+        let lacks = other.offset.checked_sub(loaded).unwrap_or(other.offset);
+        self.now >= restarted.process_since() + DUMP_DOUBT
+            && master.offset.saturating_sub(loaded) > lacks
     }
 
     /// Whether the master has just started from a dump whose age it does not report. Redis before 7 never does. After a
@@ -66,7 +78,7 @@ impl See<'_> {
             self.record.status != Status::Active || self.reign.resumed_at() > ran_until;
         restarted.facts().is_some_and(is_undated)
             && !is_planned
-            && self.now < restarted.process_since() + UNDATED_DOUBT
+            && self.now < restarted.process_since() + DUMP_DOUBT
     }
 
     fn has_newest_data(&self, facts: &Facts) -> bool {

@@ -269,3 +269,30 @@ fn when_an_empty_master_dies_a_replica_with_data_wins_over_a_wiped_one() {
     desk.pass(5000);
     assert_eq!(desk.servers[&2].keys, 10);
 }
+
+#[test]
+fn a_dump_of_an_earlier_history_counts_until_more_was_written_than_it_lacks() {
+    for (offset, master) in [(120, 3), (50_000, 2)] {
+        let mut desk = patient();
+        desk.kill(1);
+        desk.pass(3000);
+        assert_eq!(desk.master(), 2);
+        for port in [2, 3] {
+            desk.server(port).offset = 150;
+        }
+        desk.pass(3000);
+        desk.pause(None);
+        desk.server(3).broken = true;
+        let restarted = desk.server(2);
+        restarted.life += 1;
+        (restarted.history, restarted.offset) = ("restarted".to_owned(), 100);
+        (restarted.second, restarted.second_offset) = (Some("h0".to_owned()), Some(100));
+        desk.handle(Event::Ended { addr: addr(2) });
+        desk.pass(1000);
+        desk.server(2).offset = offset;
+        desk.pass(60_000);
+        desk.resume();
+        desk.pass(3000);
+        assert_eq!(desk.master(), master, "at offset {offset}");
+    }
+}
