@@ -381,3 +381,18 @@ fn its_priority_counts_unless_a_quorum_does_not_reach_it() {
         assert_eq!(desk.promotions(), [promoted]);
     }
 }
+
+/// Node b resolves a name differently, and finds there a server that the leader reads at its own address.
+#[test]
+fn a_server_that_the_leader_reaches_is_not_promoted_under_an_address_that_it_does_not() {
+    let mut desk = Desk::new();
+    desk.servers.insert(REPLICA, Server::Refuses);
+    desk.pass(5_000);
+    desk.servers.insert(OTHER, replica(down()));
+    desk.kill_master_alone();
+    let twin = orphan_with(|facts| {
+        (facts.run_id, facts.priority) = (Some(OTHER.to_string().into()), 1);
+    });
+    pass_with_reports(&mut desk, 50, &twin);
+    assert_eq!(desk.promotions(), [OTHER]);
+}

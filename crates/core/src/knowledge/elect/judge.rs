@@ -32,7 +32,7 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     if contest.may_be_restarted_master(addr) {
         return Err("may be the restarted master under another name".into());
     }
-    if let Some(member) = attached_twin(contest, addr, facts) {
+    if let Some(member) = better_known_twin(contest, addr, facts) {
         return Err(format!("is {member} under another address"));
     }
     if facts.is_clustered {
@@ -69,14 +69,16 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     Ok(facts)
 }
 
-/// The instance of the group that also answers at an address which is only listed. The leader merges the two only when it
-/// reads both itself.
-fn attached_twin<'a>(contest: &'a Contest<'_>, addr: &Addr, facts: &Facts) -> Option<&'a Addr> {
-    if contest.record.is_attached(addr) {
+/// The instance of the group that also answers at an address which is only listed, or which only another node reaches. The
+/// leader merges the two only when it reads both itself.
+fn better_known_twin<'a>(contest: &'a Contest<'_>, addr: &Addr, facts: &Facts) -> Option<&'a Addr> {
+    let is_attached = contest.record.is_attached(addr);
+    if is_attached && contest.reached_by(addr).is_none() {
         return None;
     }
     contest.watches.keys().find(|other| {
         contest.could_serve(other)
+            && (!is_attached || contest.reached_by(other).is_none())
             && contest.facts_of(other).is_some_and(|its| same_process(its, facts))
     })
 }
