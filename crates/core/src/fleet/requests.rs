@@ -12,8 +12,9 @@ use crate::procedures::request::{ChangeKind, RequestedChange};
 use crate::record::{Change, GivenRule, GroupEntry, Status};
 use crate::time::Time;
 
-/// How often a request is retried when a group changes concurrently.
-const TRIES_MAX: u32 = 5;
+/// How often a request is retried when a group changes concurrently. A group that is being fenced commits twice for each
+/// instance, and always comes first.
+const TRIES_MAX: u32 = 32;
 
 impl Fleet {
     pub(super) fn try_request(&mut self, now: Time, id: RequestId, request: Request, tries: u32) {

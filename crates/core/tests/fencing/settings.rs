@@ -166,3 +166,14 @@ fn a_master_that_refuses_writes_by_a_limit_of_the_user_is_not_healthy() {
     desk.pass(5000);
     assert_eq!(desk.view().diagnosis.name, "Healthy");
 }
+
+/// Fencing a group takes several commits in a row, and each comes before the next try of a request.
+#[test]
+fn a_request_outlasts_a_series_of_other_commits_but_is_not_tried_for_ever() {
+    for (lost, is_done) in [(20, true), (100, false)] {
+        let mut desk = Desk::fenced(2);
+        desk.fates.extend(vec![Fate::Lose; lost]);
+        let answer = desk.ask(Request::Pause { group: Some(group()), reason: None, until: None });
+        assert_eq!(answer == Answer::Done, is_done, "{answer:?}");
+    }
+}
