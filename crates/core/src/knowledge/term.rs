@@ -157,17 +157,13 @@ impl See<'_> {
     /// node has seen the instance fail or return since.
     pub(crate) fn peer_views(&self, addr: &Addr) -> impl Iterator<Item = NodeView> {
         let changed_at = self.watches.get(addr).map(Watch::since);
-        let is_current = move |report: &PeerReport| {
-            report.is_fresh(self) || Some(report.answered_at) >= changed_at
-        };
-        self.term.reports.iter().filter(move |(_, report)| is_current(report)).filter_map(
-            move |(node, report)| {
-                let Sight { state, how, age_ms, .. } = *report.sights.get(addr)?;
-                let age_ms =
-                    age_ms.saturating_add(whole_millis(self.now.since(report.answered_at)));
-                Some(NodeView { node: node.clone(), state, how, age_ms })
-            },
-        )
+        self.term.reports.iter().filter_map(move |(node, report)| {
+            let is_current = report.is_fresh(self) || Some(report.answered_at) >= changed_at;
+            let Sight { state, how, age_ms, .. } =
+                *report.sights.get(addr).filter(|_| is_current)?;
+            let age_ms = age_ms.saturating_add(whole_millis(self.now.since(report.answered_at)));
+            Some(NodeView { node: node.clone(), state, how, age_ms })
+        })
     }
 }
 
