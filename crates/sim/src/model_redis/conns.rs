@@ -40,6 +40,11 @@ impl Server {
         }
         self.conns.insert(conn, OpenConnection { since: now, keys_at: asked_at });
     }
+
+    /// A node has closed a connection.
+    pub(crate) fn close(&mut self, conn: Conn) {
+        self.conns.remove(&conn);
+    }
 }
 
 /// Whether it is the first message of a connection.

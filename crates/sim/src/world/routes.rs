@@ -114,6 +114,8 @@ impl World {
             name_states[target] = NameState::Accepted;
             if own_names.identify(&host_names[target], announced, uptime).is_some() || is_hidden {
                 name_states[target] = NameState::Outdated;
+                // Several times a second. Left open, these would displace the connections that the node uses.
+                self.servers[server].close(conn);
                 *reply = ServerMessage::Refused { conn };
             }
         }
