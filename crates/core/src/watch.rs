@@ -129,14 +129,16 @@ impl Watch {
         match outcome {
             Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
             Probed::Replied { health, mut facts, socket } => {
-                let (before, mut changed) = (self.last_reply, false);
-                if let Some(facts) = &mut facts {
-                    changed = self.mark.take_from(now, facts);
-                    self.resolution.note_process(facts);
-                }
+                let before = self.last_reply;
+                let mut changed =
+                    facts.as_mut().is_some_and(|facts| self.mark.take_from(now, facts));
+                let process = facts.as_ref().map(|facts| facts.run_id.clone());
                 changed |= self.replied(now, asked_at, health, facts, policy);
                 if let Some(socket) = &socket {
                     self.resolution.answered(socket, before, self.same_process_since());
+                }
+                if let Some(run_id) = process {
+                    self.resolution.note_process(run_id);
                 }
                 changed
             }

@@ -25,6 +25,12 @@ impl See<'_> {
         // An answer that came too late has not been taken in.
         let watch = self.watches.get(name).filter(|watch| watch.last_address() == Some(socket))?;
         let left = watch.former_address().map(|left| &left.addr);
+        if let Some(master) = self.master_left_by(name, watch) {
+            let mut entry = self.record.draft();
+            entry.edit(name, |known| known.aliases.retain(|alias| alias != socket));
+            entry.split_name(name, master);
+            return Some(entry);
+        }
         if aliases.contains(socket) {
             return None;
         }
@@ -46,6 +52,16 @@ impl See<'_> {
             None => entry.move_name(name, left, socket),
         }
         Some(entry)
+    }
+
+    /// The address of the recorded master, if its name was moved to one of its replicas. A new process at another address could be
+    /// the master after a restart, but not if it receives the history of the recorded one.
+    fn master_left_by<'a>(&self, name: &Addr, watch: &'a Watch) -> Option<&'a Addr> {
+        let facts = watch.current().filter(|_| *name == self.record.master)?;
+        let left = watch.former_address().filter(|left| !self.is_foreign(&left.addr))?;
+        let was_there = left.run_id.is_some() && left.run_id == self.record.master_run_id;
+        (was_there && self.is_fed(facts) && self.is_another_server(facts, facts.follows()?))
+            .then_some(&left.addr)
     }
 
     /// Whether a name may have been moved to the server of `other`, which does not answer at that address at the moment.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use crate::addr::Addr;
-use crate::instance::Facts;
 use crate::limits::NAME_OUTDATED_MAX;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -25,6 +24,8 @@ pub(super) struct Resolution {
 #[derive(Clone, Debug)]
 pub(crate) struct FormerAddress {
     pub(crate) addr: Addr,
+    /// The process that answered there last.
+    pub(crate) run_id: Option<Arc<str>>,
     /// When a server answered there last.
     pub(crate) at: Time,
     /// When that was certainly the server of the name. A later one may have been given the address while the name was outdated.
@@ -34,9 +35,9 @@ pub(crate) struct FormerAddress {
 }
 
 impl Resolution {
-    /// Records which process has answered a probe.
-    pub(super) fn note_process(&mut self, facts: &Facts) {
-        self.run_id.clone_from(&facts.run_id);
+    /// Records which process has answered a probe. [`Self::answered`] comes first, because it needs the previous one.
+    pub(super) fn note_process(&mut self, run_id: Option<Arc<str>>) {
+        self.run_id = run_id;
     }
 
     /// Records an answer from `socket`. `before` is the time of the previous answer; see also [`Watch::same_process_since`].
@@ -56,6 +57,7 @@ impl Resolution {
             let was_settled = at.since(began) >= NAME_OUTDATED_MAX;
             self.former = Some(Box::new(FormerAddress {
                 addr: Addr::clone(&left),
+                run_id: self.run_id.clone(),
                 at,
                 certain_at,
                 was_settled,

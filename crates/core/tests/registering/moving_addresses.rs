@@ -123,3 +123,18 @@ fn a_master_stays_the_master_if_a_new_node_finds_its_name_at_a_named_replica() {
     assert_eq!(desk.hosts(), ["10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
     assert_eq!(desk.entry().master, ip(1));
 }
+
+/// The replica's process is too new to have answered beside the master. Its link shows that the master still runs.
+#[test]
+fn a_master_stays_the_master_when_its_name_moves_to_a_replica_that_has_just_restarted() {
+    for number in [2, 4] {
+        let mut desk = group_of_three();
+        desk.stop(&[2]);
+        desk.start("b", number, replica_of_name("a"));
+        desk.histories.insert(ip(number), "a");
+        desk.sockets.insert(on_host("a"), ip(number));
+        desk.pass(3000);
+        assert_eq!(desk.hosts(), ["10.0.0.1", &format!("b 10.0.0.{number}"), "c 10.0.0.3"]);
+        assert_eq!(desk.entry().master, ip(1));
+    }
+}

@@ -209,6 +209,39 @@ fn a_name_that_is_moved_after_a_switchover_is_noticed_although_the_old_master_st
     }
 }
 
+/// The replica's own name does not resolve yet, so the node never reads it beside the master. Replacing it when it hangs would
+/// leave two masters.
+#[test]
+fn a_master_whose_name_is_moved_to_a_new_replica_stays_the_only_master() {
+    let Some(network) = Network::start(4) else { return };
+    let [here, first, second, third] = [0, 1, 2, 3].map(|at| network.host(at));
+    let on = |host| Options::new().on(host).at(PORT);
+    let group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
+    let (name, own_name) = (format!("db:{PORT}"), format!("replica:{PORT}"));
+    for _ in 0..3 {
+        here.let_name_mean("db", first);
+        let daemon = guard_on(here, &name);
+        wait_until_guarded(&daemon, &name, &[group.replicas[0].addr()]);
+        let mut replica =
+            Server::start(ServerKind::Redis, &on(third).set("replica-announce-ip", "replica"));
+        replica.replica_of(&group.master);
+        replica.wait_for_link(&group.master);
+        here.let_name_mean("db", third);
+        daemon.wait_for_master(&group.master.addr(), PATIENCE);
+
+        here.give_names(&[("db", &third.ip()), ("replica", &third.ip())]);
+        let wait_until_replica_is = |state: &str| {
+            daemon.wait_for(&name, PATIENCE, |view| {
+                common::daemon::instance(view, &own_name).is_some_and(|one| one["state"] == state)
+            })
+        };
+        wait_until_replica_is("up");
+        replica.stop();
+        let view = wait_until_replica_is("down");
+        assert_eq!((&view["master"], &view["epoch"]), (&json!(group.master.addr()), &json!(0)));
+    }
+}
+
 /// A script moves such an address after the failover; keepalived may be faster.
 #[test]
 fn an_old_master_that_was_registered_by_a_virtual_address_is_brought_back() {
