@@ -455,6 +455,8 @@ fn replicas_whose_name_of_the_master_leads_nowhere_get_its_address() {
         host.let_name_mean("db", first);
         let replica = start(host);
         replica.cmd(&["REPLICAOF", "db", &PORT.to_string()]);
+        // Without a first copy nothing shows that it belongs to the group, and it is left alone.
+        wait_until("it has a link", PATIENCE, || replica.master_link().filter(|(_, up)| *up));
         replica
     });
     let (daemon, name) = (guard_on(here, &master.addr()), master.addr());
