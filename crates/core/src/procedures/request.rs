@@ -128,7 +128,9 @@ impl OpenRequest {
             return false;
         };
         let (change, asked) = (&request.change, request.asked);
-        if !plan.read_all_except(asked, Watch::away) {
+        let is_forced = change.kind == ChangeKind::Failover { force: true };
+        let is_counting = is_forced && awaits_counts(plan, asked);
+        if !plan.read_all_except(asked, Watch::away) || is_counting {
             return true;
         }
         let draft = match change.kind {
@@ -242,6 +244,17 @@ impl OpenRequest {
     fn decided(&self) -> Option<&Replacement> {
         self.0.as_ref()?.decided.as_ref()
     }
+}
+
+/// Whether key counts from after the request are awaited. Force can promote an empty server, and only the counts keep the others
+/// from following it. The wait ends before the request expires, because force must also work on slow servers.
+fn awaits_counts(plan: &mut Plan<'_>, asked: Time) -> bool {
+    let deadline = asked + plan.see.policy.corroboration_timeout * 4;
+    let is_awaited = plan.see.now < deadline && plan.awaits_all_counts(asked);
+    if is_awaited {
+        plan.wake_at(deadline);
+    }
+    is_awaited
 }
 
 /// The answer to a change that was decided so, and has this history.

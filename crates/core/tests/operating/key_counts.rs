@@ -129,6 +129,20 @@ fn a_copy_of_a_master_that_restarted_empty_unseen_is_not_promoted() {
 }
 
 #[test]
+fn a_forced_failover_to_an_empty_replica_warns_and_empties_no_other_server() {
+    for (mut desk, counts) in groups_with(MANY, Desk::new().policy) {
+        lose_keys(&mut desk, 3);
+        let empty = desk.server(3);
+        (empty.life, empty.broken, empty.broken_secs) = (1, true, None);
+        desk.handle(Event::Ended { addr: addr(3) });
+        let answer = format!("{:?}", desk.fail_over(Some(3), true));
+        desk.pass(15_000);
+        assert_eq!((desk.master(), desk.server_keys()), (3, [MANY, MANY, 3]), "{counts}");
+        assert!(answer.contains("clients will not find their data"), "{counts}: {answer}");
+    }
+}
+
+#[test]
 fn a_server_that_restarted_empty_is_not_adopted_when_the_master_has_copied_it() {
     let leave = Request::LeaveToOthers { group: group(), reason: None };
     let pause = Request::Pause { group: Some(group()), reason: None, until: None };

@@ -147,10 +147,12 @@ fn a_master_that_restarted_empty_is_replaced() {
 
 #[test]
 fn a_failover_on_request_waits_for_distant_replicas() {
-    for replicas in [45, 160, 210, 300] {
+    for (replicas, counts_keys) in [(45, true), (160, true), (210, true), (300, true), (300, false)]
+    {
         let latency = Latency { master: 1, replicas, nodes: 1, varies: false };
         let mut far = FarDesk::new(latency, Death::Refusing);
         assert!(!far.promotes_within(5_000), "the master is healthy");
+        far.desk.counts_keys = counts_keys;
         let request =
             Request::Failover { group: group(), to: None, force: true, dry_run: false, by: None };
         far.desk.handle(Event::Request { id: 2, request });
