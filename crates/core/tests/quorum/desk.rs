@@ -61,6 +61,8 @@ pub(crate) struct Desk {
     pub(crate) wiped: Option<u16>,
     /// A server whose address has another process now.
     pub(crate) restarted: Option<u16>,
+    /// Addresses that lead to the process of another server now.
+    pub(crate) leads_to: BTreeMap<u16, u16>,
     /// Servers that are on another history than the others.
     pub(crate) of_history: BTreeMap<u16, String>,
     /// Servers whose offset is ahead of the others.
@@ -180,6 +182,7 @@ impl Desk {
             counts_keys: true,
             wiped: None,
             restarted: None,
+            leads_to: BTreeMap::new(),
             slow: false,
             proposed: Vec::new(),
             probes: None,
@@ -255,7 +258,7 @@ impl Desk {
                 Probed::Replied { health: Health::Loading, facts, socket: None }
             }
             Server::Is(role) => {
-                let mut facts = self.facts(port, role);
+                let mut facts = self.facts(*self.leads_to.get(&port).unwrap_or(&port), role);
                 facts.offset += self.ahead.get(&port).unwrap_or(&0);
                 if let Some(history) = self.of_history.get(&port) {
                     facts.replication_id = Some(ReplicationId(history.as_str().into()));

@@ -379,6 +379,31 @@ fn a_failover_halts_if_its_candidate_restarted_and_the_old_master_is_a_replica()
 }
 
 #[test]
+fn a_candidate_whose_name_leads_to_another_replica_is_not_taken_for_restarted() {
+    for (is_moved, is_new_node) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut desk = Desk::new();
+        let record = desk.decided_elsewhere();
+        if is_moved {
+            // The elected process runs on, and another leader may have promoted it.
+            desk.leads_to.insert(REPLICA, OTHER);
+        } else {
+            desk.restarted = Some(REPLICA);
+        }
+        let role = Role::Replica { master: addr(REPLICA), link: down() };
+        desk.servers.insert(MASTER, Server::Is(role));
+        if is_new_node {
+            desk.restart_after(100)
+        } else {
+            desk.succeed(record)
+        }
+        desk.pass(5_000);
+        let view = desk.view();
+        let is_halted = view.status == StatusView::Halted;
+        assert_eq!(is_halted, is_moved, "new node: {is_new_node}: {:?}", view.history);
+    }
+}
+
+#[test]
 fn a_decision_that_the_voters_no_longer_support_is_undone() {
     let mut desk = Desk::new();
     let record = desk.decided_elsewhere();

@@ -7,6 +7,7 @@ use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::contest::Contest;
 use crate::knowledge::death::SeenDeath;
 use crate::knowledge::elect::{elect_successor, is_ahead};
+use crate::knowledge::identity::same_process;
 use crate::knowledge::reign::Restarted;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
@@ -132,16 +133,8 @@ impl Failover {
             }
             return;
         };
-        // Commands to the elected process have no effect on another one. But if its address was given to another server, it
-        // may still run.
-        let has_restarted = see.facts_of(&saga.target).is_some_and(|facts| {
-            let ids = facts.run_id.as_ref().zip(saga.target_run_id.as_ref());
-            !facts.is_master()
-                && see.is_ours(&saga.target)
-                && ids.is_some_and(|(found, elected)| found != elected)
-        });
         let mut entry = see.record.draft();
-        if self.candidate.may_be_promoted() && !has_restarted {
+        if self.candidate.may_be_promoted() && !has_candidate_restarted(see, &saga) {
             let why =
                 "it may have received the promotion, but was still a replica when it was asked";
             note_attempt(&mut entry, &mut saga, true, why.to_owned());
@@ -165,6 +158,20 @@ impl Failover {
         history.add_reason(&format!("but {why}"));
         plan.propose(format!("the failover of {name} is undone"), entry, Some(history));
     }
+}
+
+/// Whether the elected process has ended, and any promotion with it. Another process at its address does not show that if it is
+/// a stranger or another instance of the group: then the address was moved, and the elected process may still run.
+fn has_candidate_restarted(see: &See<'_>, saga: &Saga) -> bool {
+    let Some(facts) = see.facts_of(&saga.target) else { return false };
+    let ids = facts.run_id.as_ref().zip(saga.target_run_id.as_ref());
+    let is_another_instance = see.watches.keys().any(|other| {
+        *other != saga.target && see.facts_of(other).is_some_and(|its| same_process(its, facts))
+    });
+    !facts.is_master()
+        && see.is_ours(&saga.target)
+        && !is_another_instance
+        && ids.is_some_and(|(found, elected)| found != elected)
 }
 
 /// Whether the master may have fed its replicas after the election, while a hook or the commit was slow.
