@@ -150,6 +150,20 @@ fn a_replica_that_dies_while_detached_does_not_block_the_others() {
 }
 
 #[test]
+fn a_replica_that_restarts_while_detached_and_follows_another_server_gets_a_new_copy() {
+    let mut desk = copying();
+    desk.copied(1);
+    desk.pass(2000);
+    assert_eq!(desk.told(1), ["part", "copy", "part"]);
+    // Its flags name another server than the master, and it loads the data of that one.
+    assert_eq!(desk.master(), 2);
+    desk.starts(1, Some(3));
+    blinks(&mut desk, 1);
+    desk.pass(5000);
+    assert_eq!((desk.told(1), desk.copy(1)), (vec!["copy"], Some(FullCopy::Told)));
+}
+
+#[test]
 fn a_server_that_failed_to_detach_is_demoted_at_once_if_it_returns_as_master() {
     let mut desk = copying();
     desk.copied(1);

@@ -137,7 +137,13 @@ impl Repair {
             Some(facts) if facts.takes_writes() => {
                 return Err("it accepts writes as a master".to_owned());
             }
-            Some(facts) if !facts.is_master() => return Ok(Next::Command(Command::Part)),
+            Some(facts) if see.follows_recorded(addr, facts) => {
+                return Ok(Next::Command(Command::Part));
+            }
+            // It has restarted with the master in its flags, and may have loaded the data of that one.
+            Some(facts) if !facts.is_master() => {
+                return Err("it follows another server now, and needs a new full copy".to_owned());
+            }
             Some(_) if see.now < parted_until => plan.wake_at(parted_until),
             Some(_) => return Ok(Next::Command(see.follow_command(addr))),
         }
