@@ -392,9 +392,9 @@ fn a_candidate_whose_name_leads_to_another_replica_is_not_taken_for_restarted() 
         let role = Role::Replica { master: addr(REPLICA), link: down() };
         desk.servers.insert(MASTER, Server::Is(role));
         if is_new_node {
-            desk.restart_after(100)
+            desk.restart_after(100);
         } else {
-            desk.succeed(record)
+            desk.succeed(record);
         }
         desk.pass(5_000);
         let view = desk.view();
