@@ -309,6 +309,11 @@ impl Policy {
         self.command_timeout * 2
     }
 
+    /// The longest wait for new readings of all servers, however distant they are. A request expires only after it.
+    pub(crate) fn reading_wait_max(&self) -> Duration {
+        self.corroboration_timeout * 4
+    }
+
     /// The pause before a change of role is sent again to a server that still has its old role.
     pub(crate) fn resend_pause(&self) -> Duration {
         self.corroboration_interval * 10

@@ -59,8 +59,8 @@ impl<'a> Plan<'a> {
         // A distant instance gets longer, but not until a request expires.
         let slowest =
             see.watches.values().filter_map(Watch::last_round_trip).max().unwrap_or_default();
-        let wait = see.policy.corroboration_timeout;
-        let deadline = since + (slowest * 2).clamp(wait, wait * 4);
+        let (least, most) = (see.policy.corroboration_timeout, see.policy.reading_wait_max());
+        let deadline = since + (slowest * 2).clamp(least, most);
         let mut is_complete = true;
         for (addr, watch) in see.watches.iter() {
             if see.now >= deadline || see.facts_since(addr, since).is_some() {

@@ -113,7 +113,7 @@ impl OpenRequest {
     /// Refuses a request when another change was begun first, or takes too long.
     pub(crate) fn expire(&mut self, see: &See<'_>, orders: &mut Orders) {
         let Some(request) = self.0.as_ref().filter(|_| !self.is_decided()) else { return };
-        let end = request.asked + see.policy.corroboration_timeout * 5;
+        let end = request.asked + see.policy.reading_wait_max() + see.policy.corroboration_timeout;
         if see.record.saga.is_none() && see.now < end {
             return orders.wake_at(end);
         }
@@ -249,7 +249,7 @@ impl OpenRequest {
 /// Whether key counts from after the request are awaited. Force can promote an empty server, and only the counts keep the others
 /// from following it. The wait ends before the request expires, because force must also work on slow servers.
 fn awaits_counts(plan: &mut Plan<'_>, asked: Time) -> bool {
-    let deadline = asked + plan.see.policy.corroboration_timeout * 4;
+    let deadline = asked + plan.see.policy.reading_wait_max();
     let is_awaited = plan.see.now < deadline && plan.awaits_all_counts(asked);
     if is_awaited {
         plan.wake_at(deadline);

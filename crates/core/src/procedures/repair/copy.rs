@@ -140,7 +140,7 @@ impl Repair {
             Some(facts) if see.follows_recorded(addr, facts) => {
                 return Ok(Next::Command(Command::Part));
             }
-            // It has restarted with the master in its flags, and may have loaded the data of that one.
+            // After a restart it follows the server that its flags name, and may have loaded its data.
             Some(facts) if !facts.is_master() => {
                 return Err("it follows another server now, and needs a new full copy".to_owned());
             }
