@@ -10,6 +10,7 @@ use bytes::BytesMut;
 use failover_core::addr::Addr;
 use failover_core::event::{Health, ProbeSeq, Probed};
 use failover_core::instance::{Facts, Fence, Memory, MinReplicas, ReplicationId};
+use failover_core::node::GroupName;
 use failover_core::time::Time;
 
 use super::flavor::{CommandSet, ErrorKind, ServerError, min_replicas};
@@ -17,7 +18,7 @@ use super::info::{self, FenceStatus, Replication, ServerInfo};
 use super::key_count::KeyCount;
 use super::mark_state::MarkState;
 use super::resp::{Decoder, Frame, ReplyLimits};
-use super::unannounced::Announcement;
+use super::unannounced::{Announcement, Unannounced};
 
 mod questions;
 
@@ -94,6 +95,8 @@ pub(super) struct Dialogue {
     /// The facts of a LedisDB probe that waits for the reply to `ROLE`.
     awaiting_role: Option<(ProbeSeq, Probed)>,
     socket: SocketAddr,
+    /// How the log names the server, if it is an instance of a group.
+    instance: Option<(GroupName, Addr)>,
     /// Its `replica-announce-ip`, if it was reached by a name and has answered that question.
     pub(super) announced_host: Option<Box<str>>,
 }
@@ -103,6 +106,7 @@ impl Dialogue {
     pub(super) fn new(socket: SocketAddr) -> Self {
         Self {
             socket,
+            instance: None,
             input: BytesMut::new(),
             decoder: Decoder::new(),
             expected: VecDeque::new(),
@@ -131,9 +135,10 @@ impl Dialogue {
         self.resolved_addr = Some(Arc::new(self.socket.into()));
     }
 
-    /// Sets where probe replies record whether the server is announced to clients.
-    pub(super) fn report_to(&mut self, announcement: Announcement) {
-        self.announcement = Some(announcement);
+    /// Records which instance the server is. From then on, probe replies keep its entry in `unannounced` up to date.
+    pub(super) fn belong_to(&mut self, group: &GroupName, addr: &Addr, unannounced: &Unannounced) {
+        self.instance = Some((group.clone(), addr.clone()));
+        self.announcement = Some(unannounced.of(addr));
     }
 
     /// The address of the connection.
@@ -275,12 +280,12 @@ impl Dialogue {
                 Ok(ReplyMeaning::Command(frame))
             }
             ExpectedReply::Rewrite => {
-                if let Frame::Error(text) = &frame {
+                if let (Frame::Error(text), Some((group, addr))) = (&frame, &self.instance) {
                     let sentence = ServerError::new(text);
                     tracing::warn!(
-                        "{}: CONFIG REWRITE was refused: {sentence}; it forgets its new role when it restarts; start it \
-                         with a configuration file that it may write",
-                        self.socket
+                        %group,
+                        "{addr}: CONFIG REWRITE was refused: {sentence}; it forgets its new role when it restarts; start it \
+                         with a configuration file that it may write"
                     );
                 }
                 Ok(ReplyMeaning::Partial)

@@ -182,7 +182,7 @@ impl Instances {
     fn task(&mut self, group: &GroupName, addr: &Addr) -> &ProbeTask {
         let start = || {
             let login = self.logins.of(group);
-            ProbeTask::start(addr.clone(), login, Arc::clone(&self.probe_context))
+            ProbeTask::start(group.clone(), addr.clone(), login, Arc::clone(&self.probe_context))
         };
         let index = *self.index_by_addr.entry(addr.clone()).or_insert_with(|| {
             self.all.insert(InstanceEntry { lent: None, addr: addr.clone(), task: start() })

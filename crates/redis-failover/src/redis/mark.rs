@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::event::Probed;
+use failover_core::node::GroupName;
 use failover_core::time::Time;
 use tokio::sync::oneshot;
 
@@ -64,14 +65,16 @@ impl ServerConnection {
         }
     }
 
-    pub(super) fn warn_if_unmarked(&self, addr: &Addr) {
+    pub(super) fn warn_if_unmarked(&self, group: &GroupName, addr: &Addr) {
         let needs_mark = self.dialogue.server().is_some_and(|server| server.commands.needs_mark);
         match self.dialogue.mark {
             MarkState::Missing if needs_mark => tracing::warn!(
+                %group,
                 "{addr} did not run the script that identifies it; make sure that no other address of its group leads to it, \
                  or it could be told to copy itself"
             ),
             MarkState::Awaited(_) | MarkState::Lost => tracing::warn!(
+                %group,
                 "{addr} did not run the script that identifies it, because another one blocks it; it gets no full copy until \
                  that ends or the server restarts"
             ),

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::event::Event;
+use failover_core::node::GroupName;
 use failover_core::policy::NAME_OUTDATED_MAX;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -24,8 +25,11 @@ use crate::mutex::lock;
 use crate::resolve::{LOOKUP_INTERVAL, Resolver};
 
 /// The check of one name. Clones share it, and it runs in the background until the last one is dropped.
-#[derive(Clone, Debug, Default)]
-pub(super) struct NameCheck(Arc<Mutex<Option<CheckedProcess>>>);
+#[derive(Clone, Debug)]
+pub(super) struct NameCheck {
+    group: GroupName,
+    checked: Arc<Mutex<Option<CheckedProcess>>>,
+}
 
 #[derive(Debug)]
 struct CheckedProcess {
@@ -37,6 +41,10 @@ struct CheckedProcess {
 }
 
 impl NameCheck {
+    pub(super) fn new(group: GroupName) -> Self {
+        Self { group, checked: Arc::default() }
+    }
+
     /// Notes which server has accepted a new connection at `socket`; `None`: it has not identified itself.
     pub(super) fn note_connection(
         &self,
@@ -46,7 +54,7 @@ impl NameCheck {
         context: &Arc<ProbeContext>,
     ) {
         let run_id = server.and_then(|server| server.run_id.clone());
-        let mut checked = lock(&self.0);
+        let mut checked = lock(&self.checked);
         let last = checked.as_ref().filter(|last| last.run_id == run_id);
         if !addr.is_name() || last.is_some_and(|last| last.covers(socket)) {
             return;
@@ -55,7 +63,7 @@ impl NameCheck {
         let is_certain = run_id.is_some() && last.is_some_and(|last| last.socket != socket);
         let uptime = server.map(|server| server.uptime).unwrap_or_default();
         let doubt = (!is_certain).then(|| NAME_OUTDATED_MAX.saturating_sub(uptime));
-        *checked = Some(CheckedProcess::start(addr, socket, run_id, doubt, context));
+        *checked = Some(self.start(addr, socket, run_id, doubt, context));
     }
 
     /// Checks a connection that was opened for a command. The error says why it must not be used.
@@ -74,9 +82,9 @@ impl NameCheck {
 
     /// Checks the name as if its process were new.
     pub(super) fn repeat(&self, addr: &Addr, context: &Arc<ProbeContext>) {
-        let mut checked = lock(&self.0);
+        let mut checked = lock(&self.checked);
         *checked = checked.take().map(|CheckedProcess { socket, run_id, .. }| {
-            CheckedProcess::start(addr, socket, run_id, Some(NAME_OUTDATED_MAX), context)
+            self.start(addr, socket, run_id, Some(NAME_OUTDATED_MAX), context)
         });
     }
 
@@ -90,32 +98,35 @@ impl NameCheck {
         let (host, server) = dialogue.announced_host.as_ref().zip(dialogue.server())?;
         let other = lock(&context.own_names).identify(addr, host, server.uptime)?;
         context.resolver.mark_stale(addr);
-        *lock(&self.0) = None;
+        *lock(&self.checked) = None;
         Some(other)
     }
-}
 
-impl CheckedProcess {
     /// Looks the name up for as long as it is in `doubt`, and at least once. `None`: it is certain already.
     fn start(
+        &self,
         addr: &Addr,
         socket: SocketAddr,
         run_id: Option<Arc<str>>,
         doubt: Option<Duration>,
         context: &Arc<ProbeContext>,
-    ) -> Self {
+    ) -> CheckedProcess {
         let is_certain = Arc::new(AtomicBool::new(doubt.is_none()));
         let certain_at = Instant::now() + doubt.unwrap_or_default();
         let check = follow_name(
+            self.group.clone(),
             addr.clone(),
             socket,
             certain_at,
             Arc::clone(&is_certain),
             Arc::clone(context),
         );
-        Self { socket, run_id, is_certain, task: AbortOnDropHandle::new(tokio::spawn(check)) }
+        let task = AbortOnDropHandle::new(tokio::spawn(check));
+        CheckedProcess { socket, run_id, is_certain, task }
     }
+}
 
+impl CheckedProcess {
     /// Whether a new connection to this process needs no check of its own. One without a run id may be a new one each time.
     fn covers(&self, socket: SocketAddr) -> bool {
         self.run_id.is_some() && self.is_certain.load(Ordering::Relaxed)
@@ -125,6 +136,7 @@ impl CheckedProcess {
 
 /// Makes the node connect again if the name does not mean the server at `socket`.
 async fn follow_name(
+    group: GroupName,
     addr: Addr,
     socket: SocketAddr,
     certain_at: Instant,
@@ -142,6 +154,7 @@ async fn follow_name(
                 // A wrong answer of the name server must not make a server count as down.
                 if connect_first(&sockets, None).await.is_ok() {
                     tracing::info!(
+                        %group,
                         "{addr} no longer leads to {socket}; connecting to its new address"
                     );
                     resolver.set_answer(&addr, sockets);
@@ -151,6 +164,7 @@ async fn follow_name(
             None => {
                 if let Some(other) = other_name_at(socket, &addr, resolver).await {
                     tracing::info!(
+                        %group,
                         "{addr} does not resolve, and its last address {socket} belongs to {other} now"
                     );
                     resolver.forget(&addr);
@@ -188,11 +202,11 @@ mod tests {
         let info = format!("run_id:a\r\nuptime_in_seconds:{uptime_secs}\r\n");
         let server = ServerInfo::parse(info.as_bytes()).expect("it is valid");
         let (context, receivers) = ProbeContext::of_single_node();
-        let (context, check) = (Arc::new(context), NameCheck::default());
+        let (context, check) = (Arc::new(context), NameCheck::new(GroupName::from(&addr)));
         for ip in ips {
             check.note_connection(&addr, (*ip, port).into(), Some(&server), &context);
         }
-        let checked = lock(&check.0).take().expect("it is a name");
+        let checked = lock(&check.checked).take().expect("it is a name");
         timeout(wait, checked.task).await.ok()?.expect("no panic");
         Some(!receivers.urgent.is_empty())
     }

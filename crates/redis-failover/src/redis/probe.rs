@@ -12,6 +12,7 @@ use std::time::Duration;
 use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::event::{Event, Health, ProbeSeq, Probed};
+use failover_core::node::GroupName;
 use tokio::time::{Sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -45,9 +46,15 @@ pub(super) struct ProbeTask {
 
 impl ProbeTask {
     /// Starts the task. It sends nothing until it is asked to.
-    pub(super) fn start(addr: Addr, login: Login, probe_context: Arc<ProbeContext>) -> Self {
-        let (slot, name_check) = (Arc::new(Slot::default()), NameCheck::default());
+    pub(super) fn start(
+        group: GroupName,
+        addr: Addr,
+        login: Login,
+        probe_context: Arc<ProbeContext>,
+    ) -> Self {
+        let (slot, name_check) = (Arc::new(Slot::default()), NameCheck::new(group.clone()));
         let task = Task {
+            group,
             addr,
             login,
             probe_context,
@@ -71,6 +78,7 @@ impl ProbeTask {
 }
 
 struct Task {
+    group: GroupName,
     addr: Addr,
     login: Login,
     probe_context: Arc<ProbeContext>,
@@ -215,7 +223,11 @@ impl Task {
         let outcome = match (received, &mut fresh.state) {
             (ConnectionOutput::Connected(Ok(mut connection)), _) => {
                 let now = self.probe_context.clock.now();
-                connection.dialogue.report_to(self.probe_context.unannounced.of(&self.addr));
+                connection.dialogue.belong_to(
+                    &self.group,
+                    &self.addr,
+                    &self.probe_context.unannounced,
+                );
                 connection.expect_mark(fresh.late_mark.take());
                 let greeted = connection.greet(&self.addr, &self.login, seq, now).await;
                 fresh.state = FreshState::Open(connection);
@@ -293,7 +305,7 @@ impl Task {
         if let Some(mut connection) = self.fresh.take().and_then(NewConnection::into_open)
             && !is_refused
         {
-            connection.warn_if_unmarked(&self.addr);
+            connection.warn_if_unmarked(&self.group, &self.addr);
             // The next read notices if the connection has failed.
             let _ = connection.set_client_name().await;
             self.main = Some(connection);
@@ -325,6 +337,7 @@ impl Task {
         let Some(other) = other else { return false };
         if !was_outdated {
             tracing::warn!(
+                group = %self.group,
                 "{addr} leads to {socket}, where {other} runs now; it counts as refusing connections until its name \
                  leads elsewhere"
             );

@@ -116,6 +116,7 @@ fn a_server_that_cannot_write_its_config_is_promoted_with_a_warning() {
             let log = daemon.log();
             let line = log.lines().find(|line| line.contains(&refused)).expect("it was logged");
             assert!(line.contains("it forgets its new role when it restarts"), "{line}");
+            assert!(line.ends_with(&format!("group={name}")), "{line}");
         }
     });
 }

@@ -124,14 +124,14 @@ impl Task {
         let (addr, context) = (&self.addr, &self.probe_context);
         let opened = connect(addr.clone(), context.resolver.clone()).await;
         let mut main = opened.map_err(|error| error.to_string())?;
-        main.dialogue.report_to(context.unannounced.of(addr));
+        main.dialogue.belong_to(&self.group, addr, &context.unannounced);
         let identified = async {
             main.greet(addr, &self.login, OWN_PROBE, context.clock.now()).await.map_err(explain)?;
             let mut first =
                 own_answer(&mut main, context.clock, answered).await.map_err(explain)?;
             self.name_check.admit(addr, &main.dialogue, context)?;
             main.mark(&mut first, context.clock.now()).await.map_err(explain)?;
-            main.warn_if_unmarked(addr);
+            main.warn_if_unmarked(&self.group, addr);
             answered.push(ReplyMeaning::Probe(OWN_PROBE, first));
             main.set_client_name().await.map_err(explain)
         }
