@@ -21,6 +21,26 @@ fn a_host_name_of_a_guarded_master_creates_no_second_group() {
     assert_eq!(desk.groups(), [("127.0.0.1:1".to_owned(), 1, vec![1, 2])]);
 }
 
+#[test]
+fn a_replica_that_follows_the_address_of_a_named_master_is_not_reported_before_that_is_recorded() {
+    for (follows, is_reported) in [("10.0.0.1", false), ("10.0.0.9", true)] {
+        let [master, replica] = ["a", "b"].map(on_host);
+        let mut desk = Desk::new(&[]);
+        desk.servers.insert(master.clone(), Role::Master { replicas: vec![on_host("10.0.0.2")] });
+        desk.servers.insert(replica.clone(), replica_of_name(follows));
+        desk.sockets.insert(master.clone(), on_host("10.0.0.1"));
+        desk.sockets.insert(replica.clone(), on_host("10.0.0.2"));
+        let mut entry = GroupEntry::new(master.clone());
+        entry.instances.insert(replica, Known { listed: true, ..Known::default() });
+        let group = GroupName::from(&master);
+        desk.holds_proposals = true;
+        desk.commit(&group, entry);
+        desk.pass(100);
+        let diagnosis = desk.fleet.view(desk.now, &group).expect("it is monitored").diagnosis;
+        assert_eq!(diagnosis.name == "ReplicaOfWrongMaster", is_reported, "{diagnosis:?}");
+    }
+}
+
 /// A leader on the host `a` has registered its server by that name, and a node on another host leads now.
 fn registered_on_its_own_host() -> Desk {
     let mut desk = Desk::new(&[]);
