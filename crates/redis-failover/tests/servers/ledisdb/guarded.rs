@@ -320,6 +320,30 @@ fn a_replica_that_restarts_with_an_old_master_in_its_flags_copies_and_follows() 
 }
 
 #[test]
+fn a_replica_that_restarts_unseen_while_it_is_detached_gets_a_new_copy() {
+    let mut group = Group::start(KIND, 2);
+    let name = group.master.addr();
+    let mut daemon = guard(&group, &[]);
+    group.master.kill9();
+    wait_for_failover(&daemon, &name);
+    let new = daemon.get("/master").body;
+    let index = usize::from(group.replicas[0].addr() == new);
+    let replica = &mut group.replicas[index];
+    // The first restart begins the repair, and the others interrupt its last step.
+    for _ in 0..4 {
+        daemon.freeze();
+        replica.kill9();
+        let copies = full_copies(replica);
+        replica.restart();
+        daemon.thaw();
+        wait_until("it is detached after a new copy", PATIENCE, || {
+            (full_copies(replica) > copies && replica.master_link().is_none()).then_some(())
+        });
+    }
+    wait_until_back(&daemon, &name, &group.replicas[index], group.server(&new));
+}
+
+#[test]
 fn a_master_that_lost_its_data_is_replaced_by_a_slave_that_has_it() {
     let mut group = Group::start(KIND, 2);
     let name = group.master.addr();
