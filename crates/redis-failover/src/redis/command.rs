@@ -63,7 +63,8 @@ pub(super) async fn run_command(
         && server.run_id.as_ref() != Some(run_id)
     {
         return CommandResult::Refused(
-            "it restarted after it was elected and may have lost its data; it was not promoted"
+            "it restarted after it was elected and may have lost its data, or its address leads to another server now; the \
+             process that answers there was not promoted"
                 .to_owned(),
         );
     }

@@ -48,6 +48,7 @@ mod ledisdb;
 mod listeners;
 mod logins;
 mod monitoring;
+mod moved_candidate;
 mod openapi;
 mod original;
 mod pause;
