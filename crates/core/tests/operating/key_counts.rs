@@ -179,8 +179,8 @@ fn a_master_that_lost_its_keys_gets_no_follower_that_has_twice_as_many() {
             false => desk.handle(Event::Ended { addr: addr(2) }),
         }
         desk.pass(70_000);
-        let names_it =
-            |entry: &&HistoryEntry| entry.reason.ends_with("unless 127.0.0.1:1 returns with them");
+        let advice = "unless 127.0.0.1:1 still has them: save them before it follows 127.0.0.1:2";
+        let names_it = |entry: &&HistoryEntry| entry.reason.ends_with(advice);
         assert!(node_restarts || desk.of_kind(Kind::Failover).iter().any(names_it));
         desk.start(1);
         for (keys, follows) in [(MANY / 10, None), (MANY / 2 - 1, None), (MANY / 2, Some(2))] {

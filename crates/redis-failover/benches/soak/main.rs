@@ -4,8 +4,9 @@
 //! Each round injects a few faults, ends them, and waits until the group is healthy. Then there
 //! must be one master, all servers must hold the same data, and every write that was acknowledged
 //! well before the first fault must still exist. If replicas copy a restarted master at once
-//! (`repl-diskless-sync-delay 0`), a busy machine may be too slow to save the data; the history
-//! must then report the loss. Odd seeds turn fencing on, and every server must be fenced again.
+//! (`repl-diskless-sync-delay 0`), a busy machine may be too slow to save the data. If every
+//! server has a fault, none may be there to save them. The history must then report the loss.
+//! Odd seeds turn fencing on, and every server must be fenced again.
 //! `SOAK_SEED` repeats a run as closely as real processes allow. `SOAK_ROUNDS` limits the number
 //! of rounds.
 
@@ -149,8 +150,9 @@ impl Soak {
             acknowledged.len(),
             lost.len()
         );
+        let may_lose = !self.copies_late || struck.len() == addrs.len();
         assert!(
-            silent == 0 || !self.copies_late && self.admits_loss(),
+            silent == 0 || may_lose && self.admits_loss(),
             "round {round}: {silent} writes from before the first fault are gone"
         );
         lost.len()

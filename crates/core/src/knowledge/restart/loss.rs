@@ -44,14 +44,14 @@ impl See<'_> {
         let loss = self.loss_of(watch, watch.facts().filter(|facts| !is_recorded(facts))?)?;
         let who = match self.watches.len() - 1 {
             0 => "it has no replica",
-            _ => {
-                "no instance that answers has more data: a replica that follows it has copied what is left"
-            }
+            _ => "no instance that answers has more data",
         };
         let absent =
             self.others().find(|(addr, _)| self.record.is_attached(addr) && !self.serves(addr));
         let unless = absent
-            .map(|(addr, _)| format!(", unless {addr} returns with them"))
+            .map(|(addr, _)| {
+                format!(", unless {addr} still has them: save them before it follows {master}")
+            })
             .unwrap_or_default();
         let reason =
             format!("{}, and {who}; only a backup can restore the data{unless}", loss.what);
