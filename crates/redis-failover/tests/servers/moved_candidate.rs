@@ -10,12 +10,14 @@ use std::time::Duration;
 use common::daemon::{Launch, instance};
 use common::netns::Network;
 use common::scenario::{holds_for, wait_until_guarded};
-use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
+use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, now, wait_until};
 use tempfile::TempDir;
 
 const PORT: u16 = 6379;
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const GROUP: &str = "cache";
+/// Far longer than a commit or a repair takes.
+const QUIET: Duration = Duration::from_secs(1);
 
 /// Three servers that are listed by their names, and the files of one node. Each has a host of its own.
 struct NamedGroup {
@@ -40,7 +42,21 @@ impl NamedGroup {
         let config =
             format!("[[group]]\nname = '{GROUP}'\nmaster = '{a}'\nreplicas = ['{b}', '{c}']");
         std::fs::write(this.dir.path().join("failover.toml"), config).expect("it is ours");
+        this.register();
         Some(this)
+    }
+
+    /// Lets a node record the addresses of the names and the master's history. No view shows when that is complete.
+    fn register(&self) {
+        let mut node = self.start_node(&[]);
+        let mut unsettled_at = now();
+        node.wait_for(GROUP, PATIENCE, |view| {
+            if view["diagnosis"]["name"] != "Healthy" || !view["instances"][3].is_null() {
+                unsettled_at = now();
+            }
+            unsettled_at.elapsed() > QUIET
+        });
+        node.stop();
     }
 
     fn start_node(&self, env: &[(&str, &str)]) -> Daemon {
@@ -107,7 +123,7 @@ fn the_group_halts_if_the_old_master_follows_the_promoted_server() {
         group.restart_as_replica(master, promoted);
         let mut node = group.start_node(&[]);
         node.wait_for(GROUP, PATIENCE, |view| view["status"] == "halted");
-        holds_for(Duration::from_secs(1), "there is one master", || {
+        holds_for(QUIET, "there is one master", || {
             (0..3).all(|at| (group.servers[at].role() == "master") == (at == promoted))
         });
 
@@ -127,6 +143,8 @@ fn the_group_halts_if_the_old_master_follows_the_promoted_server() {
 #[test]
 fn the_other_replica_takes_over_if_the_old_master_stays_dead() {
     let Some(mut group) = NamedGroup::start() else { return };
+    // The candidate is never `a`. A registered name that is moved counts as one that follows the master, and leaves the group.
+    group.servers[1].cmd(&["CONFIG", "SET", "replica-priority", "1"]);
     let mut master = 0;
     for round in ["1", "2", "3"] {
         let (promoted, other) = group.interrupt_failover(master);
