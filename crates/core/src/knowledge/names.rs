@@ -157,6 +157,14 @@ impl See<'_> {
         addr == socket || self.watches.get(addr).is_some_and(|watch| watch.socket() == Some(socket))
     }
 
+    /// Whether this node reaches the master at an address that the record does not have yet.
+    pub(super) fn is_unrecorded_address_of_master(&self, addr: &Addr) -> bool {
+        self.is_at(&self.record.master, addr)
+            && self.record.instance_called(addr).is_none()
+            && !self.is_foreign(addr)
+            && !addr.is_loopback()
+    }
+
     /// Whether a name may have been moved to the recorded master, which has restarted and was read under only one of its names.
     pub(crate) fn may_be_restarted_master(&self, name: &Addr) -> bool {
         let Some((watch, master)) = self.watches.get(name).zip(self.master()) else { return false };

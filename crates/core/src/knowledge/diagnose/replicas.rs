@@ -3,7 +3,6 @@
 use std::fmt::Display;
 
 use super::DiagnosisWithReason;
-use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::diagnosis::Diagnosis;
@@ -45,14 +44,6 @@ impl See<'_> {
             let why = format!("{addr} follows {of} instead of the recorded master {master}");
             Some((Diagnosis::ReplicaOfWrongMaster, why))
         })
-    }
-
-    /// Whether this node reaches the master at an address that the record does not have yet.
-    fn is_unrecorded_address_of_master(&self, addr: &Addr) -> bool {
-        self.master().and_then(Watch::socket) == Some(addr)
-            && self.record.instance_called(addr).is_none()
-            && !self.is_foreign(addr)
-            && !addr.is_loopback()
     }
 
     /// A replica with far more writes than its master. Without a run id, nothing else shows a loss that this node has missed.
