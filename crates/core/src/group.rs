@@ -37,7 +37,7 @@ use crate::plan::{Orders, Plan};
 use crate::policy::Policy;
 use crate::procedures::failover::Failover;
 use crate::procedures::fencing::Fences;
-use crate::procedures::learn::{Learning, learn_virtual_address, register};
+use crate::procedures::learn::{Learning, register};
 use crate::procedures::pause::Pause;
 use crate::procedures::repair::Repair;
 use crate::procedures::replicas::ReplicaReports;
@@ -279,7 +279,7 @@ impl Lead {
             let why = "the master has never answered as a master, so the members of the group are unknown";
             return Some(why.to_owned());
         }
-        if learn_virtual_address(plan) {
+        if self.learning.find_master(plan) {
             return None;
         }
         // A requested change would leave an unknown replica below the old master.
@@ -311,6 +311,9 @@ impl Lead {
             return Some(
                 "the replication history that the replicas report is recorded first".to_owned(),
             );
+        }
+        if self.learning.search_master(plan, seen) {
+            return Some("checking whether the master still runs at its former address".to_owned());
         }
         let because = self.failover.consider(plan, seen);
         // Only this node is cut off from the master. That must not delay the repair of a second master that returns.
@@ -375,7 +378,7 @@ impl Lead {
     fn only_learn(&mut self, plan: &mut Plan<'_>) {
         if !plan.see.record.confirmed {
             register(plan);
-        } else if !learn_virtual_address(plan)
+        } else if !self.learning.find_master(plan)
             && plan.see.sees_dead().is_none()
             && !self.learning.look(plan)
         {

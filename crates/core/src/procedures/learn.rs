@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::addr::Addr;
 use crate::instance::{Facts, Role};
 use crate::knowledge::See;
+use crate::knowledge::death::SeenDeath;
 use crate::knowledge::identity::{is_unlisted, twins};
 use crate::knowledge::lineage::{is_emptied_copy, is_foreign_history, newest_since};
 use crate::knowledge::virtual_address::VirtualAddress;
@@ -14,9 +15,11 @@ use crate::record::{FullCopy, GroupEntry};
 use crate::watch::Watch;
 
 mod copies;
+mod moved_name;
 mod register;
 
 use copies::{CopiedAfterLoss, CopyReceivers};
+use moved_name::MovedName;
 pub(crate) use register::register;
 
 /// What is remembered between two looks. It outlives a change of leader.
@@ -26,6 +29,7 @@ pub(crate) struct Learning {
     lists_foreign_replica: bool,
     copied_after_loss: CopiedAfterLoss,
     copy_receivers: CopyReceivers,
+    moved_name: MovedName,
 }
 
 impl Learning {
@@ -57,6 +61,16 @@ impl Learning {
         true
     }
 
+    /// Begins to search for a master that seems dead, if its name may have been moved. Returns whether that was proposed.
+    pub(crate) fn search_master(&self, plan: &mut Plan<'_>, seen: SeenDeath) -> bool {
+        self.moved_name.begin(plan, seen)
+    }
+
+    /// Finds the master again if its address or name leads to another server. Returns whether everything else has to wait.
+    pub(crate) fn find_master(&mut self, plan: &mut Plan<'_>) -> bool {
+        self.moved_name.look(plan) || learn_virtual_address(plan)
+    }
+
     /// Whether the same answer of the master may teach something later: another group may give up the replica that it lists.
     pub(crate) fn is_waiting(&self) -> bool {
         self.lists_foreign_replica
@@ -71,7 +85,7 @@ pub(crate) fn learn_socket(plan: &mut Plan<'_>, name: &Addr, socket: &Addr) -> b
 }
 
 /// Replaces a virtual address that has moved on by the server that was behind it. Returns whether that was proposed.
-pub(crate) fn learn_virtual_address(plan: &mut Plan<'_>) -> bool {
+fn learn_virtual_address(plan: &mut Plan<'_>) -> bool {
     let see = plan.see;
     let Some(VirtualAddress { addr, leads_to, former }) = see.moved_address() else { return false };
     let mut entry = see.record.draft();

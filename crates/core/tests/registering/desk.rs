@@ -47,6 +47,8 @@ pub(crate) struct Desk {
     pub(crate) sockets: BTreeMap<Addr, Addr>,
     /// The broker loses the next proposal whose description contains this text.
     pub(crate) loses: Option<&'static str>,
+    /// There are other nodes, which never answer.
+    pub(crate) has_silent_peers: bool,
 }
 
 pub(crate) fn addr(port: u16) -> Addr {
@@ -97,6 +99,7 @@ impl Desk {
             holds_proposals: false,
             sockets: BTreeMap::new(),
             loses: None,
+            has_silent_peers: false,
         };
         desk.handle(Event::Voters(vec![me]));
         desk.handle(Event::Leadership(Leadership::Leader(Token(1))));
@@ -162,7 +165,9 @@ impl Desk {
                 Action::Vet { group, id, .. } => {
                     self.fleet.handle(self.now, Event::Vetted { group, id, veto: None });
                 }
-                Action::AskPeer { .. } | Action::Hint { .. } => panic!("there is no other node"),
+                Action::AskPeer { .. } | Action::Hint { .. } => {
+                    assert!(self.has_silent_peers, "there is no other node");
+                }
                 Action::Tell { .. } | Action::Publish(_) | Action::Forget { .. } => {}
             }
         }

@@ -26,7 +26,7 @@ impl Desk {
     fn with_new_node(self, entry: GroupEntry) -> Self {
         let mut desk = Self::new(&[]);
         (desk.servers, desk.sockets) = (self.servers, self.sockets);
-        (desk.run_ids, desk.histories) = (self.run_ids, self.histories);
+        (desk.run_ids, desk.histories, desk.keys) = (self.run_ids, self.histories, self.keys);
         desk.commit(&group(), entry);
         desk
     }
@@ -137,4 +137,78 @@ fn a_master_stays_the_master_when_its_name_moves_to_a_replica_that_has_just_rest
         assert_eq!(desk.hosts(), ["10.0.0.1", &format!("b 10.0.0.{number}"), "c 10.0.0.3"]);
         assert_eq!(desk.entry().master, ip(1));
     }
+}
+
+/// A group with data whose replica follows its master by the host `followed`, and an empty server under the master's name.
+fn name_at_empty_server(followed: &str) -> Desk {
+    let mut desk = group_of_two(followed, &[], false);
+    desk.keys.extend([(ip(1), 1000), (ip(2), 1000), (ip(4), 0)]);
+    desk.histories.insert(ip(4), "other");
+    desk.start("a", 4, listing(&[]));
+    desk
+}
+
+#[test]
+fn a_master_stays_the_master_when_its_name_moves_to_an_empty_server() {
+    for (followed, is_new_node) in
+        [("a", false), ("a", true), ("10.0.0.1", false), ("10.0.0.1", true)]
+    {
+        let mut desk = name_at_empty_server(followed);
+        if is_new_node {
+            let entry = desk.entry().clone();
+            desk = desk.with_new_node(entry);
+        }
+        desk.pass(3000);
+        assert_eq!(desk.hosts(), ["10.0.0.1", "10.0.0.2"], "{followed} {is_new_node}");
+        assert_eq!((&desk.entry().master, desk.entry().epoch), (&ip(1), 0));
+        assert!(desk.last_reason().contains("the master still runs"), "{}", desk.last_reason());
+    }
+}
+
+/// The replica has not noticed that the host of its master is gone.
+#[test]
+fn a_master_that_is_not_found_at_its_former_address_has_restarted() {
+    for (followed, is_reused) in
+        [("a", false), ("a", true), ("10.0.0.1", false), ("10.0.0.1", true)]
+    {
+        let mut desk = name_at_empty_server(followed);
+        desk.without_server = Probed::Unreachable("no route to host".to_owned());
+        desk.servers.remove(&ip(1));
+        if is_reused {
+            desk.start("stranger", 1, listing(&[]));
+        }
+        desk.commanded = Some(Vec::new());
+        desk.pass(1500);
+        assert_eq!(desk.hosts(), ["10.0.0.2", "a 10.0.0.4"], "{followed} {is_reused}");
+        assert_eq!(desk.entry().saga.as_ref().map(|saga| &saga.target), Some(&ip(2)));
+    }
+}
+
+#[test]
+fn the_next_leader_finishes_the_search_for_the_master() {
+    let mut desk = name_at_empty_server("a");
+    desk.holds_proposals = true;
+    desk.pass(1500);
+    // The address of the new server is recorded first.
+    while !desk.entry().instances.contains_key(&ip(1)) {
+        let commit = desk.proposed.remove(0);
+        desk.handle(commit);
+    }
+    let entry = desk.entry().clone();
+    assert_eq!(entry.master, on_host("a"));
+    let mut desk = desk.with_new_node(entry);
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "10.0.0.2"]);
+    assert_eq!(desk.entry().master, ip(1));
+}
+
+#[test]
+fn a_master_keeps_its_name_if_only_the_leader_finds_another_server_under_it() {
+    let mut desk = name_at_empty_server("a");
+    desk.has_silent_peers = true;
+    desk.handle(Event::Voters(["me", "second", "third"].map(NodeId::new).into()));
+    desk.pass(3000);
+    desk.sockets.insert(on_host("a"), ip(1));
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.2", "a 10.0.0.1"]);
 }

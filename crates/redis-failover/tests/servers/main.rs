@@ -49,6 +49,7 @@ mod listeners;
 mod logins;
 mod monitoring;
 mod moved_candidate;
+mod moved_master;
 mod openapi;
 mod original;
 mod pause;

@@ -105,7 +105,12 @@ impl See<'_> {
     }
 
     /// The address of the server that a name meant before it led to `other`.
-    fn former_server(&self, entry: &GroupEntry, name: &Addr, other: &Addr) -> Option<Addr> {
+    pub(crate) fn former_server(
+        &self,
+        entry: &GroupEntry,
+        name: &Addr,
+        other: &Addr,
+    ) -> Option<Addr> {
         if !name.is_name() || self.is_new_name(other) {
             return None;
         }

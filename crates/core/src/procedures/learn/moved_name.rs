@@ -1,0 +1,111 @@
+//! The master seems dead because its name leads to another process, at another address. Usually it has restarted there. But if a
+//! replica still has its link, the name may have been moved, and a failover would leave two masters.
+//!
+//! Only instances are probed. So the former address joins the group until it has answered: it becomes the master's address if
+//! the recorded process still runs there, and leaves again otherwise.
+
+use std::sync::Arc;
+
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::knowledge::See;
+use crate::knowledge::death::SeenDeath;
+use crate::knowledge::identity::is_of_another_host;
+use crate::limits::INSTANCES_PER_GROUP_MAX;
+use crate::plan::Plan;
+use crate::record::Known;
+use crate::time::Time;
+use crate::watch::Watch;
+
+/// The search for the recorded master at the address that its name has left.
+#[derive(Debug, Default)]
+pub(super) struct MovedName {
+    /// The run id of the process that had the name when the last search found nothing.
+    searched_for: Option<Arc<str>>,
+}
+
+impl MovedName {
+    /// Proposes that the former address joins the group, if the master may still run there. Returns whether it did.
+    pub(super) fn begin(&self, plan: &mut Plan<'_>, seen: SeenDeath) -> bool {
+        let Some(former) = self.address_to_try(plan.see) else { return false };
+        // The name may be outdated on this host alone.
+        if plan.count_votes(seen.first_sign).why_no_quorum.is_some() {
+            return false;
+        }
+        let name = &plan.see.record.master;
+        let mut entry = plan.see.record.draft();
+        entry.edit(name, |known| known.aliases.retain(|alias| *alias != former));
+        let what = format!("{name} may still run at {former}");
+        entry.instances.insert(former, Known { names: [name.clone()].into(), ..Known::default() });
+        plan.propose(what, entry, None);
+        true
+    }
+
+    /// Continues a search, which another leader may have begun. Returns whether there is one.
+    pub(super) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
+        let (see, name) = (plan.see, &plan.see.record.master);
+        // Any other instance that has a name of the master has been the master, and so is attached.
+        let mut tried = see.record.instances.iter();
+        let Some((former, _)) =
+            tried.find(|(_, known)| !known.attached && known.names.contains(name))
+        else {
+            return false;
+        };
+        let Some((watch, there)) = see.master().zip(see.watches.get(former)) else { return false };
+        let since = there.watched_since().max(see.term.since());
+        if !plan.read_all(since) {
+            return true;
+        }
+        let mut entry = see.record.draft();
+        let is_master = |facts: &Facts| facts.is_master() && facts.run_id == entry.master_run_id;
+        if other_process(see, watch, since).is_some()
+            && there.facts_since(since).is_some_and(is_master)
+        {
+            entry.edit(name, |known| {
+                known.aliases.retain(|alias| Some(alias) != watch.last_address());
+            });
+            entry.split_name(name, former);
+            let what = format!("{name} leads to a server outside the group now");
+            let reason = format!("{what}; the master still runs, and is monitored as {former}");
+            plan.warn(name, reason.clone());
+            plan.propose(what, entry, Some(see.replica_event(see.now, see.ctx.me, name, reason)));
+        } else {
+            self.searched_for = watch.facts().and_then(|facts| facts.run_id.clone());
+            entry.instances.remove(former);
+            plan.propose(format!("{name} was not found at {former}"), entry, None);
+        }
+        true
+    }
+
+    /// The address that the master's name has left, if the master may still run there.
+    fn address_to_try(&self, see: &See<'_>) -> Option<Addr> {
+        let (name, watch) = (&see.record.master, see.master()?);
+        let (socket, process) =
+            (watch.socket()?, other_process(see, watch, see.record.process_known_at())?);
+        let is_free = |addr| see.record.instance_of(addr).is_none_or(|holder| holder == name);
+        if Some(process) == self.searched_for.as_ref()
+            || !is_free(socket)
+            || !has_linked_replica(see, watch)
+            || see.record.instances.len() >= INSTANCES_PER_GROUP_MAX
+        {
+            return None;
+        }
+        let former = see.former_server(&see.record, name, socket)?;
+        (is_free(&former) && !see.is_foreign(&former) && !is_of_another_host(&former, socket))
+            .then(|| former.clone())
+    }
+}
+
+/// The run id that was read under the master's name at `since` or later, if it is not the recorded one.
+fn other_process<'a>(see: &See<'_>, master: &'a Watch, since: Time) -> Option<&'a Arc<str>> {
+    let recorded = see.record.master_run_id.as_ref()?;
+    master.facts_since(since)?.run_id.as_ref().filter(|found| *found != recorded)
+}
+
+/// Whether a replica has reported a link to the recorded process since the new one was found.
+fn has_linked_replica(see: &See<'_>, master: &Watch) -> bool {
+    let since = master.process_since();
+    see.others().filter_map(|(_, watch)| watch.facts_since(since)).any(|facts| {
+        see.is_fed(facts) && see.record.followed_by(facts).is_none_or(|of| *of == see.record.master)
+    })
+}

@@ -1,0 +1,72 @@
+//! The name of a running master is moved to a server outside the group, which then looks like the master after a restart.
+
+use crate::common;
+
+use common::daemon::Launch;
+use common::netns::Network;
+use common::scenario::{failovers, wait_until_guarded};
+use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
+
+const PORT: u16 = 6379;
+const NAME: &str = "db:6379";
+const KEYS: usize = 200;
+
+/// Moves the name three times, each time in a new registration. The other server has `keys` keys.
+fn master_stays(keys: usize, is_node_running: bool) {
+    let Some(network) = Network::start(4) else { return };
+    let [here, first, second, third] = [0, 1, 2, 3].map(|at| network.host(at));
+    let on = |host| Options::new().on(host).at(PORT);
+    let group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
+    let (master, replica) = (&group.master, &group.replicas[0]);
+    master.fill(KEYS);
+    for round in ["1", "2", "3"] {
+        let dir = common::temporary_dir();
+        let start_node = || {
+            let args = [
+                &*format!("-masters={NAME}"),
+                &format!("-raft_data_dir={}", dir.path().display()),
+                &format!("-addr={}:0", here.ip()),
+                "-raft_addr=127.0.0.1:12000",
+                "-check_interval=100",
+            ];
+            Daemon::try_start(&Launch { host: Some(here), ..Launch::of(&args) }).expect("it starts")
+        };
+        here.let_name_mean("db", first);
+        let mut node = start_node();
+        wait_until_guarded(&node, NAME, &[replica.addr()]);
+        if !is_node_running {
+            node.stop();
+        }
+        let other = Server::start(ServerKind::Redis, &on(third));
+        other.fill(keys);
+        here.let_name_mean("db", third);
+        if !is_node_running {
+            node = start_node();
+        }
+
+        node.wait_for_master(&master.addr(), PATIENCE);
+        let view = node.wait_until_healthy(NAME, &[replica.addr()]);
+        assert_eq!(view["instances"].as_array().map(Vec::len), Some(2), "{view}");
+        assert!(failovers(&node, NAME).is_empty(), "{}", node.log());
+        master.cmd(&["SET", "round", round]);
+        wait_until("the replica has the write", PATIENCE, || {
+            replica.try_cmd(&["GET", "round"]).ok().filter(|value| value == round)
+        });
+        assert_eq!(other.role(), "master");
+    }
+}
+
+#[test]
+fn a_master_stays_when_its_name_is_moved_to_an_empty_server() {
+    master_stays(0, true);
+}
+
+#[test]
+fn a_master_stays_when_its_name_is_moved_to_a_server_with_other_data() {
+    master_stays(KEYS, true);
+}
+
+#[test]
+fn a_master_stays_when_its_name_is_moved_while_no_node_runs() {
+    master_stays(0, false);
+}
