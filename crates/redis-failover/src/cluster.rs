@@ -91,7 +91,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until this node shows everything that the leader had when it was asked. Call it after the start.
+    /// Waits until this node shows everything that the leader had when it was asked. The caller limits the time.
     pub(crate) async fn wait_caught_up(&self) {
         match self {
             Self::Alone { .. } => {}

@@ -1,8 +1,8 @@
 //! The HTTP API: the list of masters for simple programs, and the JSON API.
 //!
-//! Reads use [`Published`] and never ask the loop; only the doctor also asks the servers. Writes go to the loop through
-//! [`Requests`], and are answered after their commit. The loop publishes a change before it answers, so a client can
-//! read its own change.
+//! Reads use [`Published`]. Only the doctor also asks the servers, and a request for an unknown group the leader. Writes go to
+//! the loop through [`Requests`], and are answered after their commit. The loop publishes a change before it answers, so a
+//! client can read its own change.
 //!
 //! `masters` serves `/master`. `groups`, `replace`, `history`, `doctor`, `cluster` and `health` serve `/v1`, and
 //! `operate` has the operations on groups. `openapi` describes the API. `body` reads requests, `reply` writes answers
@@ -80,6 +80,9 @@ const HEALTH_PROBLEMS_MAX: usize = 100;
 /// Maximum number of responses covering all groups that are built at the same time. They are expensive, and must not take
 /// processor time from the loop.
 const LISTS_AT_ONCE_MAX: usize = 1;
+/// Maximum number of requests for unknown groups that ask the leader at the same time. They use the same connection and queue as
+/// the votes on a failover.
+const CATCH_UPS_AT_ONCE_MAX: usize = 4;
 /// A node's data is stale if the node has not heard from the others for this long.
 const STALE_MAX: Duration = Duration::from_secs(3);
 
@@ -132,6 +135,7 @@ pub(crate) struct ApiState {
     rounds: Rounds,
     limits: Limits,
     lists: Arc<Semaphore>,
+    catch_ups: Arc<Semaphore>,
     streams: Arc<streams::OpenStreams>,
     metrics: Arc<Metrics>,
     /// The channel for notices about groups, if there is one.
@@ -162,6 +166,7 @@ impl ApiState {
             rounds,
             limits: Limits::default(),
             lists: Arc::new(Semaphore::new(LISTS_AT_ONCE_MAX)),
+            catch_ups: Arc::new(Semaphore::new(CATCH_UPS_AT_ONCE_MAX)),
             streams: Arc::default(),
             metrics,
             notices: None,

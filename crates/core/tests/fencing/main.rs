@@ -74,7 +74,7 @@ fn every_instance_is_fenced_and_the_former_values_are_recorded() {
     desk.pass(5000);
     assert_eq!(desk.fences(), [(2, ON), (3, ON), (1, ON)], "the master is the last");
     desk.pass(60_000);
-    assert_eq!(desk.commands.len(), 3, "and nobody is told twice");
+    assert_eq!(desk.commands.len(), 3, "no server gets the command twice");
 }
 
 #[test]

@@ -150,7 +150,7 @@ fn a_returned_master_is_demoted_before_a_stale_replica_is_repointed() {
     }
     desk.server(3).mood = Mood::Silent;
     desk.pass(500);
-    assert_eq!(desk.commands.len(), 0, "nobody is told to follow one that gives no answer");
+    assert_eq!(desk.commands.len(), 0, "no server is pointed at one that does not answer");
     desk.server(3).mood = Mood::Serves;
     desk.pass(3000);
     let told: Vec<u16> = desk.commands.iter().map(|(port, _)| *port).collect();

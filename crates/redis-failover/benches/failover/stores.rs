@@ -12,7 +12,7 @@ use crate::table::{Row, Target};
 /// The master dies.
 pub(crate) fn kill9(bench: &Bench) -> Vec<Row> {
     let mut rows = Vec::new();
-    for agree in Agree::outer() {
+    for agree in Agree::external() {
         let store = Store::installed(agree);
         let name = format!("3 nodes through {}, kill -9", agree.name());
         let (gaps, told_after) = kill9_gaps(bench, &name, || plan(bench, &store));
@@ -37,7 +37,7 @@ pub(crate) fn kill9(bench: &Bench) -> Vec<Row> {
 /// The time from the leader's death until another node leads.
 pub(crate) fn takeover(bench: &Bench) -> Vec<Row> {
     let mut rows = Vec::new();
-    for agree in Agree::outer() {
+    for agree in Agree::external() {
         let store = Store::installed(agree);
         let mut cluster = plan(bench, &store);
         cluster.start_all();

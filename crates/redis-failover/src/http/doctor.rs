@@ -27,7 +27,7 @@ pub(super) async fn show(
     State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
-    let group = find(&context, &path_param(which)?)?;
+    let group = find(&context, &path_param(which)?).await?;
     let findings = context.doctor.examine(&group, &context.cluster.view()).await;
     let findings = findings.ok_or_else(|| {
         let why = "too many groups are being examined here; ask again in a moment, or another node";

@@ -1,6 +1,7 @@
 //! `/v1/groups`: shows the state of each group, and resumes groups.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
@@ -11,9 +12,13 @@ use failover_core::node::GroupName;
 use failover_core::view::GroupView;
 use serde::Serialize;
 use serde_json::{Map, Value};
+use tokio::time::timeout;
 
 use super::reply::{self, Problem};
 use super::{ApiState, body};
+
+/// Maximum time for which a request for an unknown group waits for the leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Groups"))]
@@ -39,7 +44,7 @@ pub(super) fn reply_with_group(
     context: &ApiState,
     name: &GroupName,
 ) -> Result<Response<Body>, Problem> {
-    let group = find(context, name.as_str())?;
+    let group = find_here(context, name.as_str())?;
     Ok(reply::read(&context.published, GroupAnswer { group }))
 }
 
@@ -47,7 +52,7 @@ pub(super) async fn one(
     State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
-    let group = find(&context, &path_param(which)?)?;
+    let group = find(&context, &path_param(which)?).await?;
     Ok(reply::read(&context.published, GroupAnswer { group }))
 }
 
@@ -59,7 +64,7 @@ pub(super) async fn resume(
 ) -> Result<Response<Body>, Problem> {
     let which = path_param(which)?;
     body::optional::<Map<String, Value>>(request.into_body(), &context.limits).await?;
-    let name = find(&context, &which)?.name.clone();
+    let name = find(&context, &which).await?.name.clone();
     context.ask(event::Request::Resume(name.clone())).await?;
     reply_with_group(&context, &name)
 }
@@ -68,6 +73,20 @@ pub(super) fn path_param(which: Result<Path<String>, PathRejection>) -> Result<S
     which.map(|Path(which)| which).map_err(|error| Problem::bad_request(error.body_text()))
 }
 
-pub(super) fn find(context: &ApiState, which: &str) -> Result<Arc<GroupView>, Problem> {
+/// The group that a request names. It may just have been added at another node, so this one catches up with the leader before
+/// it says that there is none.
+pub(super) async fn find(context: &ApiState, which: &str) -> Result<Arc<GroupView>, Problem> {
+    if context.published.group(which).is_none() && context.published.leader().is_some() {
+        let caught_up = async {
+            let _turn = context.catch_ups.acquire().await;
+            context.cluster.wait_caught_up().await;
+        };
+        let _ = timeout(CATCH_UP_TIMEOUT, caught_up).await;
+    }
+    find_here(context, which)
+}
+
+/// The group as this node shows it now.
+pub(super) fn find_here(context: &ApiState, which: &str) -> Result<Arc<GroupView>, Problem> {
     context.published.group(which).ok_or_else(|| Problem::unknown_group(&context.published, which))
 }

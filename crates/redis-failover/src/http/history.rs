@@ -62,7 +62,7 @@ pub(super) async fn list(
         })
         .await;
     };
-    let group = super::groups::find(&context, &which)?;
+    let group = super::groups::find(&context, &which).await?;
     Ok(reply::read(&context.published, newest(std::slice::from_ref(&group), limit)))
 }
 

@@ -50,7 +50,7 @@ pub(super) async fn pause(
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let name = find(&context, &path_param(which)?)?.name.clone();
+    let name = find(&context, &path_param(which)?).await?.name.clone();
     let asked = pause_request(&context, Some(name.clone()), request).await?;
     context.ask(asked).await?;
     reply_with_group(&context, &name)
@@ -79,7 +79,7 @@ pub(super) async fn forget(
     State(context): State<ApiState>,
     which: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
-    let (name, addr) = instance(&context, which)?;
+    let (name, addr) = instance(&context, which).await?;
     context.ask(event::Request::Forget { group: name.clone(), addr }).await?;
     reply_with_group(&context, &name)
 }
@@ -90,7 +90,7 @@ pub(super) async fn set_rule(
     which: Result<Path<(String, String)>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let (name, addr) = instance(&context, which)?;
+    let (name, addr) = instance(&context, which).await?;
     let NewRule { rule, expires_at } = body::required(request.into_body(), &context.limits).await?;
     let expires_at = body::future_time(expires_at, "expires_at", context.published.now())?;
     let rule = Some(GivenRule { rule, expires_at });
@@ -103,18 +103,18 @@ pub(super) async fn remove_rule(
     State(context): State<ApiState>,
     which: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
-    let (name, addr) = instance(&context, which)?;
+    let (name, addr) = instance(&context, which).await?;
     context.ask(event::Request::Rule { group: name.clone(), addr, rule: None }).await?;
     reply_with_group(&context, &name)
 }
 
 /// The group and the address that a path names.
-fn instance(
+async fn instance(
     context: &ApiState,
     which: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<(GroupName, Addr), Problem> {
     let Path((group, addr)) = which.map_err(|error| Problem::bad_request(error.body_text()))?;
-    let name = find(context, &group)?.name.clone();
+    let name = find(context, &group).await?.name.clone();
     let addr = addr
         .parse()
         .map_err(|error| Problem::bad_request(format!("{error}; nothing was changed")))?;

@@ -62,7 +62,7 @@ pub(super) async fn switchover(
             millis(SWITCHOVER_TIMEOUTS.end())
         )));
     }
-    let view = find(&context, &which)?;
+    let view = find(&context, &which).await?;
     let request = event::Request::Switchover { group: view.name.clone(), to, timeout, dry_run, by };
     answer(&context, request, view.flavor).await
 }
@@ -75,7 +75,7 @@ pub(super) async fn failover(
     let (which, by) = (path_param(which)?, login::caller_name(&request));
     let FailoverBody { to, force, dry_run } =
         body::optional(request.into_body(), &context.limits).await?;
-    let view = find(&context, &which)?;
+    let view = find(&context, &which).await?;
     let request = event::Request::Failover { group: view.name.clone(), to, force, dry_run, by };
     answer(&context, request, view.flavor).await
 }

@@ -11,7 +11,7 @@ use failover_core::view::GroupView;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::groups::{find, path_param};
+use super::groups::{find, find_here, path_param};
 use super::reply::{self, Problem};
 use super::{ApiState, body};
 
@@ -34,7 +34,7 @@ pub(super) async fn show(
     State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
-    let group = find(&context, &path_param(which)?)?;
+    let group = find(&context, &path_param(which)?).await?;
     Ok(answer(&context, &group))
 }
 
@@ -43,11 +43,11 @@ pub(super) async fn change(
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let name = find(&context, &path_param(which)?)?.name.clone();
+    let name = find(&context, &path_param(which)?).await?.name.clone();
     let object: Map<String, Value> = body::optional(request.into_body(), &context.limits).await?;
     let changes = object.iter().map(read).collect::<Result<Vec<_>, Problem>>()?;
     context.ask(event::Request::Tune { group: name.clone(), changes }).await?;
-    let group = find(&context, name.as_str())?;
+    let group = find_here(&context, name.as_str())?;
     Ok(answer(&context, &group))
 }
 

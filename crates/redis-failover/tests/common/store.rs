@@ -39,7 +39,7 @@ impl Agree {
     }
 
     /// The external brokers.
-    pub fn outer() -> Vec<Self> {
+    pub fn external() -> Vec<Self> {
         Self::all().into_iter().filter(|agree| *agree != Self::Raft).collect()
     }
 
@@ -77,8 +77,8 @@ pub fn on_each_broker(play: impl Fn(Agree) + Sync) {
 }
 
 /// Runs a scenario with every external broker in parallel.
-pub fn on_each_outer(play: impl Fn(Agree) + Sync) {
-    on_each(Agree::outer(), play);
+pub fn on_each_external(play: impl Fn(Agree) + Sync) {
+    on_each(Agree::external(), play);
 }
 
 fn on_each(brokers: Vec<Agree>, play: impl Fn(Agree) + Sync) {

@@ -9,7 +9,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use common::scenario::switch_over;
-use common::store::on_each_outer;
+use common::store::on_each_external;
 use common::together::start_guard;
 use common::wire::Wire;
 use common::{Agree, Cluster, Group, PATIENCE, ServerKind, Store, temporary_dir, wait_until};
@@ -73,7 +73,7 @@ fn assert_guarded_again(cluster: &Cluster, group: &mut Group) {
 
 #[test]
 fn running_nodes_continue_with_a_store_that_was_restored() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let mut store = Store::start(agree, 1);
         let mut group = Group::start(ServerKind::Redis, 1);
         let cluster = start_guard(Cluster::plan_through(&store, 2), &group, &[]);

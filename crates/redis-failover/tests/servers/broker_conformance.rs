@@ -12,13 +12,15 @@ use common::child::cpu_time;
 use common::http::Client;
 use common::ports::Port;
 use common::scenario::{failovers, guard_by_file, holds_for, wait_until_guarded};
-use common::store::{on_each_broker, on_each_outer};
+use common::store::{on_each_broker, on_each_external};
 use common::together::{
     QUIET, assert_complete, assert_promoted_once, guard_by, holds_quiet, register, start_guard,
     wait_for_diagnosis_at, wait_until_settled,
 };
 use common::wire::Wire;
-use common::{Agree, Cluster, Daemon, Group, PATIENCE, Server, ServerKind, Store, wait_until};
+use common::{
+    Agree, Cluster, Daemon, Group, Options, PATIENCE, Server, ServerKind, Store, wait_until,
+};
 
 /// Longer than a session of the rig, and than any election.
 const STOPPED: Duration = Duration::from_secs(4);
@@ -215,7 +217,7 @@ fn a_follower_that_lost_its_session_comes_back() {
 /// queued. A master that dies meanwhile is replaced once, when the broker is back.
 #[test]
 fn a_broker_that_is_away_is_waited_for() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let mut store = Store::start(agree, 1);
         let mut group = Group::start(ServerKind::Redis, 1);
         let name = group.master.addr();
@@ -266,7 +268,7 @@ fn a_broker_that_is_away_is_waited_for() {
 /// The store's servers restart within a session, so nothing is lost and the leader stays the same.
 #[test]
 fn a_quick_restart_of_the_broker_keeps_the_leader_and_the_term() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let mut store = Store::start(agree, 1);
         let mut cluster = Cluster::plan_through(&store, 3);
         // A busy machine is slow to start a server.
@@ -290,7 +292,7 @@ fn a_quick_restart_of_the_broker_keeps_the_leader_and_the_term() {
 /// and continue.
 #[test]
 fn an_ensemble_that_loses_one_server_goes_on() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let mut store = Store::start(agree, 3);
         let mut group = Group::start(ServerKind::Redis, 2);
         let name = group.master.addr();
@@ -333,7 +335,7 @@ fn an_ensemble_that_loses_one_server_goes_on() {
 /// that dies then. It learns of the failover when it is back.
 #[test]
 fn a_leader_that_is_cut_off_from_the_store_stops_before_another_one_leads() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let store = Store::shared(agree);
         let mut group = Group::start(ServerKind::Redis, 2);
         let name = group.master.addr();
@@ -379,7 +381,7 @@ fn a_leader_that_is_cut_off_from_the_store_stops_before_another_one_leads() {
 /// learn of each other and of the group, and the leader's decisions are committed.
 #[test]
 fn a_failover_works_through_a_store_with_high_latency() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let store = Store::shared(agree);
         let mut group = Group::start(ServerKind::Redis, 1);
         let name = group.master.addr();
@@ -404,7 +406,7 @@ fn a_failover_works_through_a_store_with_high_latency() {
 /// members until they are removed.
 #[test]
 fn the_last_of_three_nodes_is_not_a_majority() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let mut group = Group::start(ServerKind::Redis, 1);
         let name = group.master.addr();
         let replica = group.replicas[0].addr();
@@ -463,7 +465,7 @@ fn the_last_of_three_nodes_is_not_a_majority() {
 /// port on its HTTP host. The nodes find each other and share a secret through the store.
 #[test]
 fn nodes_without_an_address_find_each_other_through_the_store() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let store = Store::shared(agree);
         let mut group = Group::start(ServerKind::Redis, 1);
         let name = group.master.addr();
@@ -500,7 +502,7 @@ fn nodes_without_an_address_find_each_other_through_the_store() {
 /// A file chooses the broker as flags do.
 #[test]
 fn a_file_chooses_the_store() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let store = Store::shared(agree);
         let place = Store::new_place();
         let table = match agree {
@@ -541,7 +543,7 @@ fn a_removal_that_would_leave_no_majority_is_refused() {
 /// duplicates an entry.
 #[test]
 fn history_is_one_for_all_and_nothing_is_in_it_twice() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let mut group = Group::start(ServerKind::Redis, 2);
         let name = group.master.addr();
         let mut cluster = guard_by(agree, &group, &[]);
@@ -577,5 +579,28 @@ fn history_is_one_for_all_and_nothing_is_in_it_twice() {
         ids.dedup();
         assert_eq!(ids.len(), count, "{agree:?}: {ids:?}");
         assert_eq!(failovers(cluster.node(0), &name).len(), 2, "{agree:?}");
+    });
+}
+
+/// A script behind a load balancer reaches another node with each call.
+#[test]
+fn a_group_that_was_added_at_one_node_is_known_to_the_next_one() {
+    on_each_broker(|agree| {
+        let mut cluster = Cluster::plan_by(agree, 3);
+        cluster.start_all();
+        let (leader, follower) = (cluster.leader_of_all(), cluster.follower());
+        let master = Server::start(ServerKind::Redis, &Options::new());
+        let body = format!(r#"{{"master": "{}"}}"#, master.addr());
+        for round in 0..30 {
+            let path = format!("/v1/groups/group-{round}");
+            let added = cluster.node(leader).put(&path, &body);
+            assert_eq!(added.status, 200, "{}", added.body);
+            let shown = cluster.node(follower).get(&path);
+            assert_eq!(shown.status, 200, "{agree:?}: {}", shown.body);
+            let removed = cluster.node(leader).delete(&format!("/master?masters=group-{round}"));
+            assert_eq!(removed.status, 200, "{}", removed.body);
+        }
+        let unknown = cluster.node(follower).get("/v1/groups/never-added");
+        assert_eq!(unknown.error_code(), Some("unknown_group"));
     });
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use zookeeper_client::{Acl, AuthId, Client as ZkClient, CreateMode, Error as ZkError, Permission};
 
 use common::scenario::wait_until_guarded;
-use common::store::on_each_outer;
+use common::store::on_each_external;
 use common::together::{
     guard_by, register, start_guard, wait_for_diagnosis_at, wait_until_settled,
 };
@@ -389,7 +389,7 @@ fn a_node_begins_while_the_first_etcd_server_hangs() {
 /// to separate them.
 #[test]
 fn a_second_installation_at_the_same_path_is_reported_and_can_be_removed() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let (group, other) =
             (Group::start(ServerKind::Redis, 1), Group::start(ServerKind::Redis, 1));
         let name = group.master.addr();
@@ -416,7 +416,7 @@ fn a_second_installation_at_the_same_path_is_reported_and_can_be_removed() {
 /// A node becomes a member when it starts, before anybody can name it as a replacement.
 #[test]
 fn a_node_that_has_joined_by_itself_replaces_a_dead_member() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let mut cluster = Cluster::plan_by(agree, 2);
         for node in 0..2 {
             cluster.start(node);
@@ -482,7 +482,7 @@ fn a_node_of_etcd_catches_up_with_what_it_missed_also_when_that_was_compacted() 
 
 #[test]
 fn nodes_keep_their_groups_if_all_values_are_deleted_while_they_run() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let store = Store::shared(agree);
         let server = Server::start(ServerKind::Redis, &common::Options::new());
         let mut cluster = Cluster::plan_by(agree, 2);
@@ -508,7 +508,7 @@ fn nodes_keep_their_groups_if_all_values_are_deleted_while_they_run() {
 
 #[test]
 fn a_node_with_a_long_session_stays_ready() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let setting =
             if agree == Agree::Zk { "zk_session_timeout_ms" } else { "etcd_lease_ttl_ms" };
         let mut cluster = Cluster::plan_by(agree, 1).set(&format!("-{setting}=60000"));
@@ -569,7 +569,7 @@ fn migrate(from: &str, to: &str) -> (i32, String) {
 /// A move that would lose something is refused.
 #[test]
 fn a_record_moves_from_broker_to_broker_while_groups_are_paused() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let mut group = Group::start(ServerKind::Redis, 2);
         let name = group.master.addr();
         let mut old = guard_by(agree, &group, &[]);
@@ -654,7 +654,7 @@ fn migrate_refuses_missing_or_invalid_brokers() {
 /// Hundreds of groups do not fit into one write, or into one value.
 #[test]
 fn many_groups_are_registered_at_once() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let server = Server::start(ServerKind::Redis, &common::Options::new());
         let mut cluster = Cluster::plan_by(agree, 1);
         // These servers do not exist, and the nodes need not detect that quickly.

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use common::daemon::Launch;
 use common::netns::Host;
-use common::store::on_each_outer;
+use common::store::on_each_external;
 use common::wire::Wire;
 use common::{Cluster, Daemon, Group, Network, Options, PATIENCE, ServerKind, Store, wait_until};
 
@@ -21,7 +21,7 @@ fn reached(cluster: &Cluster, node: usize) -> Vec<Value> {
 
 #[test]
 fn nodes_find_each_other_through_the_store_and_cope_with_a_firewall_between_them() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let Some(network) = Network::start(4) else { return };
         let (nodes, servers) = (&network.hosts()[..3], Options::new().on(network.host(3)));
         let mut group =

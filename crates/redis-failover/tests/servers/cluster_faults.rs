@@ -103,8 +103,8 @@ fn stops_at(agree: Agree, point: &'static str) {
 }
 
 /// Runs the external brokers in parallel, because each run mostly waits for its lease.
-fn on_each_outer(play: fn(Agree, &'static str), point: &'static str) {
-    common::store::on_each_outer(|agree| play(agree, point));
+fn on_each_external(play: fn(Agree, &'static str), point: &'static str) {
+    common::store::on_each_external(|agree| play(agree, point));
 }
 
 macro_rules! at_each_point {
@@ -116,10 +116,10 @@ macro_rules! at_each_point {
             $(#[test] fn $name() { super::stops_at(super::Agree::Raft, $point); })*
         }
         mod a_leader_in_a_store_that_ends {
-            $(#[test] fn $name() { super::on_each_outer(super::ends_at, $point); })*
+            $(#[test] fn $name() { super::on_each_external(super::ends_at, $point); })*
         }
         mod a_leader_in_a_store_that_stops_and_wakes_up_later {
-            $(#[test] fn $name() { super::on_each_outer(super::stops_at, $point); })*
+            $(#[test] fn $name() { super::on_each_external(super::stops_at, $point); })*
         }
     };
 }

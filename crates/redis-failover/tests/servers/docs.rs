@@ -201,7 +201,7 @@ fn the_commands_with_raft_make_a_cluster_of_three_and_one_of_one() {
 /// Nodes that use ZooKeeper and etcd, and the move from one to the other.
 #[test]
 fn nodes_agree_through_a_store_and_move_to_another() {
-    if Agree::outer().len() < 2 {
+    if Agree::external().len() < 2 {
         return;
     }
     let (zk, etcd) = (Store::shared(Agree::Zk), Store::shared(Agree::Etcd));

@@ -60,7 +60,7 @@ fn starting_with_the_address_of_a_dead_old_master_undoes_nothing() {
         let told = times_told(group.server(&new));
         let daemon = start(&old);
         wait_for_diagnosis(&daemon, &old, "WholeGroupUnreachable");
-        holds("nobody is told anything", || {
+        holds("no server gets a command", || {
             times_told(group.server(&new)) == told && names(&daemon) == [&*old]
         });
         // It returns as a replica of the new master, as its owner configured it.

@@ -11,7 +11,7 @@ use common::http::Client;
 use common::ports::Port;
 use common::scenario::holds_for;
 use common::slow::{Answers, Mute, SlowNames};
-use common::store::{Agree, Store, on_each_outer};
+use common::store::{Agree, Store, on_each_external};
 use common::together::start_guard;
 use common::{Cluster, Daemon, Group, PATIENCE, ServerKind, Told, Writer, child, turn, wait_until};
 use rustix::process::Signal;
@@ -161,7 +161,7 @@ fn the_front_command_finds_another_node_and_the_new_master_while_the_name_server
 
 #[test]
 fn a_store_is_reached_again_while_the_name_server_fails() {
-    on_each_outer(|agree| {
+    on_each_external(|agree| {
         let Some(names) = SlowNames::start() else { return };
         names.answer(Answers::AtOnce);
         let mut store = Store::start(agree, 1);
