@@ -99,7 +99,8 @@ impl Plan<'_> {
         let has_restarted =
             see.record.target_process().is_some_and(|id| Some(id) != facts.run_id.as_ref());
         if has_restarted && !see.policy.has(Mutation::AnyProcess) {
-            return Err("it restarted after it was elected, and may have lost its data".to_owned());
+            return Err("it restarted after it was elected and may have lost its data, or its address leads to another \
+                        server now".to_owned());
         }
         if let Some(elected_at) =
             see.record.offset_elected(target).filter(|at| has_lower_offset(facts, *at))

@@ -17,7 +17,9 @@ impl SwitchoverState {
         let why = match see.watches.facts(target) {
             None => format!("{target} is not known any more"),
             Some(facts) if facts.run_id.as_ref() != elected => {
-                format!("{target} restarted, and may have lost its data")
+                format!(
+                    "{target} restarted and may have lost its data, or its address leads to another server now"
+                )
             }
             Some(_) if is_down(see, target) => format!("{target} became unreachable"),
             // Such a master disconnects its replicas when it is demoted, so nothing more can arrive.
@@ -47,7 +49,9 @@ impl SwitchoverState {
     pub(super) fn take_over(&mut self, plan: &mut Plan<'_>, target: &Addr, facts: &Facts) {
         let see = plan.see;
         if facts.run_id.as_ref() != see.record.target_process() {
-            let why = format!("{target} restarted as a master, and may have lost its data");
+            let why = format!(
+                "{target} restarted as a master and may have lost its data, or its address leads to another server now"
+            );
             self.begin_undoing(plan, target, why);
         } else if !see.is_unrelated(&see.record.master)
             && !self.confirm_demotion(plan)
