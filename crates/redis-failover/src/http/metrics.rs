@@ -153,146 +153,131 @@ struct CurrentValues {
 impl Collector for CurrentValues {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let groups = self.published.groups();
-        let of_groups = |value: fn(&GroupView) -> i64| {
-            groups.iter().map(move |group| ([("group", group.name.to_string())], value(group)))
-        };
-        let instances = || {
-            groups.iter().flat_map(|group| {
-                group.instances.iter().map(move |instance| {
-                    let labels =
-                        [("group", group.name.to_string()), ("addr", instance.addr.to_string())];
-                    (labels, group, instance)
-                })
-            })
-        };
-        let leader = self.published.leader();
-        gauges(
-            &mut encoder,
-            "has_leader",
-            "Whether this node knows a leader",
-            [([] as [Label; 0], i64::from(leader.is_some()))],
-        )?;
-        gauges(
-            &mut encoder,
-            "is_leader",
-            "Whether this node is the leader",
-            [([] as [Label; 0], i64::from(leader.as_ref() == Some(self.published.node())))],
-        )?;
-        gauges_with_unit(
-            &mut encoder,
-            ("stale", Some(&Unit::Seconds)),
-            "How long ago this node last heard from the leader, or the leader from a majority",
-            self.published.age().map(|age| ([] as [Label; 0], age.as_secs_f64())),
-        )?;
-        gauges(
-            &mut encoder,
-            "group_writable",
-            "Whether the master of the group answers as a master, and is not known to refuse writes",
-            of_groups(|group| i64::from(is_writable(group))),
-        )?;
-        gauges(
-            &mut encoder,
-            "group_acted_on",
-            "0 while the group is paused or halted",
-            of_groups(|group| {
-                i64::from(!matches!(group.status, StatusView::Paused | StatusView::Halted))
-            }),
-        )?;
-        gauges(
-            &mut encoder,
-            "group_halted",
-            "Whether the group is halted after a failed failover, until it is resumed",
-            of_groups(|group| i64::from(group.status == StatusView::Halted)),
-        )?;
-        gauges(
-            &mut encoder,
-            "group_candidates",
-            "Replicas that could be promoted now",
-            of_groups(|group| {
-                let eligible = group.instances.iter().filter(|instance| instance.eligible);
-                i64::try_from(eligible.count()).unwrap_or(i64::MAX)
-            }),
-        )?;
-        let diagnoses = groups.iter().map(|group| {
-            let diagnosis = group.diagnosis.name.to_owned();
-            ([("group", group.name.to_string()), ("diagnosis", diagnosis)], 1)
-        });
-        gauges(&mut encoder, "group_diagnosis", "The current diagnosis of the group", diagnoses)?;
-        let errors = groups.iter().map(|group| {
-            let errors = self.published.errors(&group.name).len();
-            ([("group", group.name.to_string())], i64::try_from(errors).unwrap_or(i64::MAX))
-        });
-        gauges(
-            &mut encoder,
-            "group_errors",
-            "Problems found by the doctor that would make the next failover fail",
-            errors,
-        )?;
-        let masters = instances()
-            .map(|(labels, group, instance)| (labels, i64::from(instance.addr == group.master)));
-        gauges(&mut encoder, "instance_is_master", "Whether it is the recorded master", masters)?;
-        let up = instances()
-            .map(|(labels, _, instance)| (labels, i64::from(instance.state == view::State::Up)));
-        gauges(&mut encoder, "instance_up", "Whether it answers this node", up)?;
-        let lags =
-            instances().filter_map(|(labels, _, instance)| Some((labels, instance.lag_bytes?)));
-        let lags = lags.map(|(labels, lag)| (labels, i64::try_from(lag).unwrap_or(i64::MAX)));
-        gauges(
-            &mut encoder,
-            "instance_lag_bytes",
-            "How far it is behind the most advanced one",
-            lags,
-        )?;
-        for (name, help, is_meant) in TIMESTAMP_GAUGES {
-            let moments = groups.iter().filter_map(|group| {
-                let entry = group.history.iter().find(|entry| is_meant(entry))?;
-                let at = entry.finished_at.unwrap_or(entry.started_at);
-                Some(([("group", group.name.to_string())], seconds(at)))
-            });
-            gauges_with_unit(&mut encoder, (name, Some(&Unit::Seconds)), help, moments)?;
-        }
-        let hooks = self.hooks.all();
-        let waiting = hooks.iter().map(|hook| {
-            ([("hook", hook.name.clone())], i64::try_from(hook.queued).unwrap_or(i64::MAX))
-        });
-        gauges(
-            &mut encoder,
-            "hook_calls_waiting",
-            "Calls of hooks that are in progress or wait for a retry",
-            waiting,
-        )?;
-        let connections = self.published.connections().counts();
-        let connections = connections.map(|(protocol, count)| {
-            ([("protocol", protocol.to_owned())], i64::try_from(count).unwrap_or(i64::MAX))
-        });
-        gauges(
-            &mut encoder,
-            "client_connections",
-            "Clients that are connected to this node",
-            connections,
-        )?;
-        encoder
-            .encode_descriptor(
-                "leader_changes",
-                "Leader elections since this node was started, including those that the same node won again",
-                None,
-                MetricType::Counter,
-            )?
-            .encode_counter::<NoLabelSet, _, u64>(&self.published.leader_changes(), None)?;
-        let mut calls = encoder.encode_descriptor(
-            "hook_calls",
-            "Calls of hooks that succeeded or were given up since this node was started",
+        encode_node(&mut encoder, &self.published)?;
+        encode_groups(&mut encoder, &groups, &self.published)?;
+        encode_instances(&mut encoder, &groups)?;
+        encode_hooks(&mut encoder, &self.hooks.all())
+    }
+}
+
+fn encode_node(encoder: &mut DescriptorEncoder<'_>, published: &Published) -> fmt::Result {
+    const NO_LABELS: [Label; 0] = [];
+    let leader = published.leader();
+    let has_leader = [(NO_LABELS, i64::from(leader.is_some()))];
+    gauges(encoder, "has_leader", "Whether this node knows a leader", has_leader)?;
+    let is_leader = [(NO_LABELS, i64::from(leader.as_ref() == Some(published.node())))];
+    gauges(encoder, "is_leader", "Whether this node is the leader", is_leader)?;
+    gauges_with_unit(
+        encoder,
+        ("stale", Some(&Unit::Seconds)),
+        "How long ago this node last heard from the leader, or the leader from a majority",
+        published.age().map(|age| (NO_LABELS, age.as_secs_f64())),
+    )?;
+    let connections = published
+        .connections()
+        .counts()
+        .map(|(protocol, count)| ([("protocol", protocol.to_owned())], saturated(count)));
+    gauges(encoder, "client_connections", "Clients that are connected to this node", connections)?;
+    encoder
+        .encode_descriptor(
+            "leader_changes",
+            "Leader elections since this node was started, including those that the same node won again",
             None,
             MetricType::Counter,
-        )?;
-        for hook in hooks {
-            for (outcome, count) in [("delivered", hook.delivered), ("failed", hook.failed)] {
-                let labels = [("hook", hook.name.clone()), ("outcome", outcome.to_owned())];
-                calls.encode_family(&labels)?.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
-            }
-        }
-        Ok(())
+        )?
+        .encode_counter::<NoLabelSet, _, u64>(&published.leader_changes(), None)
+}
+
+fn encode_groups(
+    encoder: &mut DescriptorEncoder<'_>,
+    groups: &[Arc<GroupView>],
+    published: &Published,
+) -> fmt::Result {
+    let label = |group: &GroupView| ("group", group.name.to_string());
+    let mut gauge = |name, help, value: &dyn Fn(&GroupView) -> i64| {
+        gauges(encoder, name, help, groups.iter().map(|group| ([label(group)], value(group))))
+    };
+    gauge(
+        "group_writable",
+        "Whether the master of the group answers as a master, and is not known to refuse writes",
+        &|group| is_writable(group).into(),
+    )?;
+    gauge("group_acted_on", "0 while the group is paused or halted", &|group| {
+        i64::from(!matches!(group.status, StatusView::Paused | StatusView::Halted))
+    })?;
+    gauge(
+        "group_halted",
+        "Whether the group is halted after a failed failover, until it is resumed",
+        &|group| i64::from(group.status == StatusView::Halted),
+    )?;
+    gauge("group_candidates", "Replicas that could be promoted now", &|group| {
+        saturated(group.instances.iter().filter(|instance| instance.eligible).count())
+    })?;
+    gauge(
+        "group_errors",
+        "Problems found by the doctor that would make the next failover fail",
+        &|group| saturated(published.errors(&group.name).len()),
+    )?;
+    let diagnoses = groups
+        .iter()
+        .map(|group| ([label(group), ("diagnosis", group.diagnosis.name.to_owned())], 1));
+    gauges(encoder, "group_diagnosis", "The current diagnosis of the group", diagnoses)?;
+    for (name, help, is_meant) in TIMESTAMP_GAUGES {
+        let moments = groups.iter().filter_map(|group| {
+            let entry = group.history.iter().find(|entry| is_meant(entry))?;
+            Some(([label(group)], seconds(entry.finished_at.unwrap_or(entry.started_at))))
+        });
+        gauges_with_unit(encoder, (name, Some(&Unit::Seconds)), help, moments)?;
     }
+    Ok(())
+}
+
+fn encode_instances(encoder: &mut DescriptorEncoder<'_>, groups: &[Arc<GroupView>]) -> fmt::Result {
+    let instances = || {
+        groups.iter().flat_map(|group| {
+            group.instances.iter().map(move |instance| {
+                let labels =
+                    [("group", group.name.to_string()), ("addr", instance.addr.to_string())];
+                (labels, group, instance)
+            })
+        })
+    };
+    let masters = instances()
+        .map(|(labels, group, instance)| (labels, i64::from(instance.addr == group.master)));
+    gauges(encoder, "instance_is_master", "Whether it is the recorded master", masters)?;
+    let up = instances()
+        .map(|(labels, _, instance)| (labels, i64::from(instance.state == view::State::Up)));
+    gauges(encoder, "instance_up", "Whether it answers this node", up)?;
+    let lags = instances()
+        .filter_map(|(labels, _, instance)| Some((labels, saturated(instance.lag_bytes?))));
+    gauges(encoder, "instance_lag_bytes", "How far it is behind the most advanced one", lags)
+}
+
+fn encode_hooks(encoder: &mut DescriptorEncoder<'_>, hooks: &[hooks::HookView]) -> fmt::Result {
+    gauges(
+        encoder,
+        "hook_calls_waiting",
+        "Calls of hooks that are in progress or wait for a retry",
+        hooks.iter().map(|hook| ([("hook", hook.name.clone())], saturated(hook.queued))),
+    )?;
+    let mut calls = encoder.encode_descriptor(
+        "hook_calls",
+        "Calls of hooks that succeeded or were given up since this node was started",
+        None,
+        MetricType::Counter,
+    )?;
+    for hook in hooks {
+        for (outcome, count) in [("delivered", hook.delivered), ("failed", hook.failed)] {
+            let labels = [("hook", hook.name.clone()), ("outcome", outcome.to_owned())];
+            calls.encode_family(&labels)?.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
+        }
+    }
+    Ok(())
+}
+
+/// A count as the value of a gauge.
+fn saturated(count: impl TryInto<i64>) -> i64 {
+    count.try_into().unwrap_or(i64::MAX)
 }
 
 /// Selects entries of the history.
