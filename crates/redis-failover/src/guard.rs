@@ -23,6 +23,8 @@ use crate::requests::Requests;
 use crate::tasks::{Tasks, until_stopped};
 
 mod builder;
+mod engine;
+mod interfaces;
 mod requests;
 
 pub use builder::Builder;

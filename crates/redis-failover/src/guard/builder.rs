@@ -1,47 +1,20 @@
-//! Settings and handlers before the start, and the start itself.
+//! Settings and handlers before the start, and the order of the start: listeners, engine, interfaces.
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use failover_core::event::{Answer, Event};
-use failover_core::journal::Recorded;
 use failover_core::notice::Notice;
 use failover_core::record::HookEvent;
-use tokio::sync::{broadcast, oneshot, watch};
-
-use crate::auth::{self, Access};
-use crate::clock::Clock;
-use crate::config::{BrokerKind, Config, ConfigError};
-use crate::configured::{
-    logins, policies, register, registration_request, watch_names, with_inherited,
-};
-use crate::doctor::{Examiner, Rounds};
-use crate::driver::{Driver, FIRST_REQUEST};
-use crate::events::Events;
-use crate::feed::Feed;
-use crate::front;
-use crate::hello;
-use crate::hooks::{
-    self, Dispatcher, FailoverPlan, HandlerError, HookCall, Hooks, LocalEvents, MasterChange,
-    Verdict,
-};
-#[cfg(feature = "http")]
-use crate::http;
-use crate::journal::Journal;
-use crate::listen::Listener;
-use crate::member::{MemberContext, MemberParts};
-use crate::notice_log::NoticeLog;
-use crate::published::Published;
-use crate::redis::{Instances, Logins, ProbeContext, RewriteSchedule};
-use crate::reload::{ReloadCallbacks, Reloader};
-use crate::requests::Requests;
-use crate::resolve::Resolver;
-use crate::sentinel::{self, ClientLogins, Endpoint};
-use crate::start_error::StartError;
-use crate::tasks::Tasks;
-use crate::tls::Certificates;
+use tokio::sync::broadcast;
 
 use super::Guard;
+use super::engine::Engine;
+use super::interfaces::Listeners;
+use crate::auth;
+use crate::config::{Config, ConfigError};
+use crate::hooks::{self, FailoverPlan, HandlerError, HookCall, Hooks, MasterChange, Verdict};
+use crate::reload::ReloadCallbacks;
+use crate::start_error::StartError;
+use crate::tasks::Tasks;
 
 /// Collects settings and handlers before the start.
 ///
@@ -179,182 +152,21 @@ impl Builder {
         config.validate()?;
         config.derive_values();
         hooks.add_configured(&config).map_err(StartError::Hooks)?;
-        let certificates =
-            config.certificates().map_err(|problem| ConfigError::Invalid(problem.message))?;
-        let listener = match &config.addr {
-            Some(addr) => Some(
-                Listener::open(addr, certificates.as_ref())
-                    .await
-                    .map_err(|error| StartError::Listen { addr: addr.to_string(), error })?,
-            ),
-            None => None,
-        };
-        let endpoint = match &config.sentinel_addr {
-            Some(addr) => Some({
-                Endpoint::open(addr, &config.sentinel_more_addrs, certificates.as_ref()).await
-            }),
-            None => None,
-        };
-        let sentinel_port = endpoint.as_ref().map(Endpoint::port);
-        for warning in auth::warning(&config).into_iter().chain(config.unused_certificate_warning())
-        {
+        let listeners = Listeners::open(&config).await?;
+        let warnings =
+            auth::warning(&config).into_iter().chain(config.unused_certificate_warning());
+        for warning in warnings.chain(config.warnings()) {
             tracing::warn!("{warning}");
         }
-        let access = Access::new(&config);
-        let (events, receivers) = Events::channel();
-        let (requests, requests_end) = Requests::channel();
-        let stop = Arc::clone(tasks.signal());
-        let around = MemberContext {
-            clock: Clock::start(),
-            resolver: Resolver::new(),
-            events,
-            requests,
-            stop,
-            sentinel_port,
-        };
-        for warning in config.warnings() {
-            tracing::warn!("{warning}");
-        }
-        let wanted = registration_request(&config)?;
-        let http_addr = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let member = match config.broker {
-            BrokerKind::None => MemberParts::alone(&config, http_addr),
-            BrokerKind::Raft | BrokerKind::Zk | BrokerKind::Etcd => {
-                MemberParts::start_in_cluster(&config, &around, http_addr, tasks).await?
-            }
-        };
-        let MemberParts { node, broker, broker_events, inbound, node_calls, cluster } = member;
-        let MemberContext { clock, resolver, events, requests, stop, .. } = around;
-        let published = Published::new(node.clone(), broker.clone(), clock);
-        let published = Arc::new(published.with_fronts(!config.fronts.is_empty()));
-        let (mut policies, logins) = (policies(&config)?, Logins::new(logins(&config)?));
-        policies.told = hooks.wanted();
-        let (dispatcher, work) = Dispatcher::open(
-            hooks,
-            hooks::HookContext {
-                node: node.clone(),
-                clock,
-                broker: broker.clone(),
-                events: events.clone(),
-                groups: Arc::clone(&published),
-                stop: stop.subscribe(),
-            },
-        );
-        tasks.push(tokio::spawn(work));
-        tasks.spawn_until_stopped(async move { clock.follow().await });
-        let rules = (Arc::new(ArcSwap::from_pointee(policies.clone())), logins.clone());
-        let doctor = Examiner::new(clock, resolver.clone(), logins.clone(), Arc::clone(&rules.0));
-        let mut first = broker.first_events();
-        if first.is_empty() {
-            // A leader must be elected before groups can be registered.
-            let wanted = with_inherited(wanted, config.masters_state, broker.clone());
-            tasks.spawn_until_stopped(register(requests.clone(), wanted, Arc::clone(&published)));
-        } else {
-            first.extend(wanted.map(|request| Event::Request { id: FIRST_REQUEST, request }));
-        }
-        let journal = Journal::from_config(&config.journal).map_err(StartError::Store)?;
-        let around = ProbeContext {
-            clock,
-            events: events.clone(),
-            broker: broker.clone(),
-            resolver: resolver.clone(),
-            own_names: std::sync::Mutex::default(),
-            rewrite_schedule: RewriteSchedule::default(),
-            unannounced: published.unannounced().clone(),
-        };
-        let reloader = Reloader::new(
-            source,
-            config.clone(),
-            rules.clone(),
-            (events.clone(), requests.clone()),
-            Arc::clone(&published),
-        );
-        let driver = Driver {
-            fleet: Recorded::new(node, policies, journal),
-            clock,
-            broker,
-            instances: Instances::new(around, logins.clone()).map_err(StartError::System)?,
-            events,
-            receivers,
-            requests: requests_end,
-            broker_events,
-            inbound,
-            node_calls,
-            published: Arc::clone(&published),
-            hooks: dispatcher.clone(),
-            local_events: LocalEvents::default(),
-            log: NoticeLog::default(),
-            notices: notices.clone(),
-        };
-        let (answered, answer) = oneshot::channel();
-        let (running, ended) = watch::channel(());
-        let run = driver.run(first, answered, stop.subscribe());
-        tasks.push(tokio::spawn(async move {
-            // Dropped when the loop ends, also after a panic.
-            let _running = running;
-            run.await;
-        }));
-        // From here on the configured groups are visible. A broker that still looks for a leader gives no answer yet.
-        if let Ok(Answer::Refused { message, .. }) = answer.await {
-            return Err(StartError::Groups(message));
-        }
-        let feed = Feed::open(Arc::clone(&published), &notices);
-        tasks.spawn_until_stopped(hello::follow(feed, Arc::clone(&published), rules.1.clone()));
-        let names = watch_names(config.groups.clone(), Arc::clone(&published));
-        tasks.spawn_until_stopped(names);
-        let rounds = Rounds::new(doctor.clone(), Arc::clone(&published), cluster.clone());
-        tasks.spawn_until_stopped(rounds.run());
-        if let Some(endpoint) = endpoint {
-            let context = sentinel::SentinelState::new(
-                Arc::clone(&published),
-                requests.clone(),
-                cluster.clone(),
-                rules,
-                resolver,
-                ClientLogins::new(
-                    config.sentinel_password_file.clone(),
-                    config.sentinel_users.clone(),
-                    access.clone(),
-                ),
-                dispatcher.views().clone(),
-            )
-            .announcing(config.sentinel_announce_addr.clone());
-            let serve = sentinel::serve(endpoint, context, notices.clone(), stop.subscribe());
-            tasks.push(tokio::spawn(serve));
-        }
-        if !config.fronts.is_empty() {
-            let mut fronts = Vec::new();
-            for front in config.fronts.clone() {
-                let (serving, updater) = front::for_group(&front, &logins);
-                let feed = Feed::open(Arc::clone(&published), &notices);
-                tasks.spawn_until_stopped(updater.follow(feed, front.group.clone()));
-                fronts.push((front, serving));
-            }
-            let (stopped, counter) = (stop.subscribe(), Arc::clone(&published.connections().front));
-            tasks.push(tokio::task::spawn_blocking(move || {
-                let certificates = certificates.map(Certificates::without_login);
-                front::serve(fronts, true, certificates.as_ref(), &counter, stopped);
-            }));
-        }
-        #[cfg(feature = "http")]
-        let http = http::ApiState::new(Arc::clone(&published), requests.clone(), cluster, doctor)
-            .with_hooks(dispatcher.views().clone())
-            .with_names(&config.http_names)
-            .with_access(access)
-            .with_notices(notices.clone())
-            .with_reloader(reloader.clone());
-        #[cfg(feature = "http")]
-        tasks.spawn_until_stopped(http.clone().count_events());
-        #[cfg(feature = "http")]
-        if let Some(listener) = listener {
-            let mut stopped = stop.subscribe();
-            tasks.push(tokio::spawn(http::serve(listener, http.clone(), async move {
-                let _ = stopped.wait_for(|stop| *stop).await;
-            })));
-        }
-        // Without HTTP there is no listener, see `Config::validate`.
-        #[cfg(not(feature = "http"))]
-        drop((listener, cluster, doctor));
+        let (http_addr, sentinel_port) = (listeners.http_addr(), listeners.sentinel_port());
+        let engine =
+            Engine::start(&config, hooks, notices, source, (http_addr, sentinel_port), tasks)
+                .await?;
+        engine.start_followers(&config, tasks);
+        #[cfg_attr(not(feature = "http"), expect(unused_variables))]
+        let served = listeners.serve(&config, &engine, tasks);
+        let Engine { requests, reloader, published, logins, dispatcher, notices, ended, .. } =
+            engine;
         Ok(Guard {
             requests,
             reloader,
@@ -367,7 +179,7 @@ impl Builder {
             http_addr,
             sentinel_port,
             #[cfg(feature = "http")]
-            http,
+            http: served.http,
         })
     }
 }
