@@ -5,7 +5,7 @@ use crate::common;
 use common::daemon::Launch;
 use common::netns::Network;
 use common::scenario::{failovers, wait_until_guarded};
-use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
+use common::{Cluster, Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
 const PORT: u16 = 6379;
 const NAME: &str = "db:6379";
@@ -69,4 +69,27 @@ fn a_master_stays_when_its_name_is_moved_to_a_server_with_other_data() {
 #[test]
 fn a_master_stays_when_its_name_is_moved_while_no_node_runs() {
     master_stays(0, false);
+}
+
+#[test]
+fn three_nodes_keep_a_master_whose_name_is_moved_to_an_empty_server() {
+    let Some(network) = Network::start(3) else { return };
+    let [first, second, third] = [0, 1, 2].map(|at| network.host(at));
+    let on = |host| Options::new().on(host).at(PORT);
+    let group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
+    group.master.fill(KEYS);
+    let let_name_mean = |host| network.hosts().iter().for_each(|one| one.let_name_mean("db", host));
+    for _ in 0..3 {
+        let_name_mean(first);
+        let mut cluster = Cluster::plan_on(network.hosts()).set(&format!("-masters={NAME}"));
+        cluster.start_all();
+        cluster.wait_until_guarded(NAME, &[group.replicas[0].addr()]);
+        let other = Server::start(ServerKind::Redis, &on(third));
+        let_name_mean(third);
+
+        cluster.wait_masters(&[&group.master.addr()], PATIENCE);
+        assert!(failovers(cluster.node(cluster.leader()), NAME).is_empty());
+        group.replicas[0].wait_for_link(&group.master);
+        assert_eq!(other.role(), "master");
+    }
 }
