@@ -40,7 +40,7 @@ pub struct GroupEntry {
     /// The run id of the master. A different run id at its address means that it restarted and may have lost its data.
     #[serde(default, skip_serializing_if = "is_default")]
     pub master_run_id: Option<Arc<str>>,
-    /// Host names that moved from one server of the group to another. They denote the current master, not a specific server.
+    /// Host names that were moved away from a server of the group. They denote the current master, not a specific server.
     /// Absent if none is known.
     #[serde(default, skip_serializing_if = "is_default")]
     pub role_names: BTreeSet<Addr>,

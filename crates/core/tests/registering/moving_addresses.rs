@@ -25,15 +25,16 @@ impl Desk {
     /// The same servers, and a node that knows only this entry.
     fn with_new_node(self, entry: GroupEntry) -> Self {
         let mut desk = Self::new(&[]);
-        (desk.servers, desk.sockets) = (self.servers, self.sockets);
+        (desk.servers, desk.sockets, desk.commanded) = (self.servers, self.sockets, self.commanded);
         (desk.run_ids, desk.histories, desk.keys) = (self.run_ids, self.histories, self.keys);
         desk.commit(&group(), entry);
         desk
     }
 
-    fn last_reason(&self) -> String {
-        let group = self.fleet.record().group(&group()).expect("it is there");
-        group.history.iter().max_by_key(|entry| &entry.id).expect("an entry").reason.clone()
+    #[track_caller]
+    fn assert_in_history(&self, words: &str) {
+        let history = &self.fleet.record().group(&group()).expect("it is there").history;
+        assert!(history.iter().any(|entry| entry.reason.contains(words)), "{history:#?}");
     }
 }
 
@@ -70,7 +71,7 @@ fn the_history_says_when_the_server_behind_a_virtual_address_cannot_be_found() {
     desk.point_virtual_address_at(2);
     desk.pass(3000);
     assert_eq!(desk.hosts(), ["10.0.0.2"]);
-    assert!(desk.last_reason().contains("is no longer monitored"), "{}", desk.last_reason());
+    desk.assert_in_history("is no longer monitored");
 }
 
 #[test]
@@ -117,6 +118,7 @@ fn a_moved_name_that_answers_before_the_new_masters_own_does_not_take_its_addres
 fn a_master_stays_the_master_if_a_new_node_finds_its_name_at_a_named_replica() {
     let mut before = group_of_three();
     before.sockets.insert(on_host("a"), ip(2));
+    before.commanded = Some(Vec::new());
     let entry = before.entry().clone();
     let mut desk = before.with_new_node(entry);
     desk.pass(310_000);
@@ -133,6 +135,7 @@ fn a_master_stays_the_master_when_its_name_moves_to_a_replica_that_has_just_rest
         desk.start("b", number, replica_of_name("a"));
         desk.histories.insert(ip(number), "a");
         desk.sockets.insert(on_host("a"), ip(number));
+        desk.commanded = Some(Vec::new());
         desk.pass(3000);
         assert_eq!(desk.hosts(), ["10.0.0.1", &format!("b 10.0.0.{number}"), "c 10.0.0.3"]);
         assert_eq!(desk.entry().master, ip(1));
@@ -145,6 +148,7 @@ fn name_at_empty_server(followed: &str) -> Desk {
     desk.keys.extend([(ip(1), 1000), (ip(2), 1000), (ip(4), 0)]);
     desk.histories.insert(ip(4), "other");
     desk.start("a", 4, listing(&[]));
+    desk.commanded = Some(Vec::new());
     desk
 }
 
@@ -161,7 +165,7 @@ fn a_master_stays_the_master_when_its_name_moves_to_an_empty_server() {
         desk.pass(3000);
         assert_eq!(desk.hosts(), ["10.0.0.1", "10.0.0.2"], "{followed} {is_new_node}");
         assert_eq!((&desk.entry().master, desk.entry().epoch), (&ip(1), 0));
-        assert!(desk.last_reason().contains("the master still runs"), "{}", desk.last_reason());
+        desk.assert_in_history("the master still runs");
     }
 }
 
@@ -177,7 +181,6 @@ fn a_master_that_is_not_found_at_its_former_address_has_restarted() {
         if is_reused {
             desk.start("stranger", 1, listing(&[]));
         }
-        desk.commanded = Some(Vec::new());
         desk.pass(1500);
         assert_eq!(desk.hosts(), ["10.0.0.2", "a 10.0.0.4"], "{followed} {is_reused}");
         assert_eq!(desk.entry().saga.as_ref().map(|saga| &saga.target), Some(&ip(2)));
@@ -211,4 +214,14 @@ fn a_master_keeps_its_name_if_only_the_leader_finds_another_server_under_it() {
     desk.sockets.insert(on_host("a"), ip(1));
     desk.pass(3000);
     assert_eq!(desk.hosts(), ["10.0.0.2", "a 10.0.0.1"]);
+}
+
+/// At its next connection it would copy the empty server.
+#[test]
+fn a_replica_that_follows_a_moved_name_is_pointed_at_the_master() {
+    for (followed, is_repointed) in [("a", true), ("10.0.0.1", false)] {
+        let mut desk = name_at_empty_server(followed);
+        desk.pass(3000);
+        assert_eq!(desk.commanded.is_some_and(|to| !to.is_empty()), is_repointed, "{followed}");
+    }
 }

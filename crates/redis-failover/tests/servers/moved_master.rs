@@ -76,20 +76,24 @@ fn three_nodes_keep_a_master_whose_name_is_moved_to_an_empty_server() {
     let Some(network) = Network::start(3) else { return };
     let [first, second, third] = [0, 1, 2].map(|at| network.host(at));
     let on = |host| Options::new().on(host).at(PORT);
+    let let_name_mean = |host| network.hosts().iter().for_each(|one| one.let_name_mean("db", host));
+    let_name_mean(first);
     let group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
     group.master.fill(KEYS);
-    let let_name_mean = |host| network.hosts().iter().for_each(|one| one.let_name_mean("db", host));
+    let replica = &group.replicas[0];
     for _ in 0..3 {
         let_name_mean(first);
+        replica.cmd(&["REPLICAOF", "db", &PORT.to_string()]);
         let mut cluster = Cluster::plan_on(network.hosts()).set(&format!("-masters={NAME}"));
         cluster.start_all();
-        cluster.wait_until_guarded(NAME, &[group.replicas[0].addr()]);
+        cluster.wait_until_guarded(NAME, &[replica.addr()]);
         let other = Server::start(ServerKind::Redis, &on(third));
         let_name_mean(third);
 
         cluster.wait_masters(&[&group.master.addr()], PATIENCE);
         assert!(failovers(cluster.node(cluster.leader()), NAME).is_empty());
-        group.replicas[0].wait_for_link(&group.master);
+        // Under the name it would copy the other server at its next connection.
+        replica.wait_for_link(&group.master);
         assert_eq!(other.role(), "master");
     }
 }

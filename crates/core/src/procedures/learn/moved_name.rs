@@ -67,7 +67,7 @@ impl MovedName {
             entry.split_name(name, former);
             let what = format!("{name} leads to a server outside the group now");
             let reason = format!("{what}; the master still runs, and is monitored as {former}");
-            plan.warn(name, reason.clone());
+            plan.warn(name, format!("clients that connect to {name} do not reach the master: point that name at {former} again"));
             plan.propose(what, entry, Some(see.replica_event(see.now, see.ctx.me, name, reason)));
         } else {
             self.searched_for = watch.facts().and_then(|facts| facts.run_id.clone());

@@ -124,6 +124,15 @@ fn of_replica(
             "{addr} follows {of}, which is not {master} on its host"
         )));
     }
+    // Its link is older than the move, and the next one would lead to another server.
+    if see.record.role_names.contains(of)
+        && watch.standing_since() < see.reign.since()
+        && see.is_fed(facts)
+    {
+        return Some(Defect::repoint(format!(
+            "{addr} follows {of}, which no longer leads to the master {master}"
+        )));
+    }
     if see.follows_recorded(addr, facts) {
         let better = see.record.address_for(addr, master).filter(|better| better != of)?;
         let why =
