@@ -279,7 +279,7 @@ impl Lead {
             let why = "the master has never answered as a master, so the members of the group are unknown";
             return Some(why.to_owned());
         }
-        if self.learning.find_master(plan) {
+        if self.learning.learn_moved_address(plan) {
             return None;
         }
         // A requested change would leave an unknown replica below the old master.
@@ -312,7 +312,7 @@ impl Lead {
                 "the replication history that the replicas report is recorded first".to_owned(),
             );
         }
-        if self.learning.search_master(plan, seen) {
+        if self.learning.begin_search_for_master(plan, seen) {
             return Some("checking whether the master still runs at its former address".to_owned());
         }
         let because = self.failover.consider(plan, seen);
@@ -378,7 +378,7 @@ impl Lead {
     fn only_learn(&mut self, plan: &mut Plan<'_>) {
         if !plan.see.record.confirmed {
             register(plan);
-        } else if !self.learning.find_master(plan)
+        } else if !self.learning.learn_moved_address(plan)
             && plan.see.sees_dead().is_none()
             && !self.learning.look(plan)
         {

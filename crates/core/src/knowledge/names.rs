@@ -27,8 +27,7 @@ impl See<'_> {
         let left = watch.former_address().map(|left| &left.addr);
         if let Some(master) = self.master_left_by(name, watch) {
             let mut entry = self.record.draft();
-            entry.edit(name, |known| known.aliases.retain(|alias| alias != socket));
-            entry.split_name(name, master);
+            entry.split_moved_name(name, Some(socket), master);
             return Some(entry);
         }
         if aliases.contains(socket) {
@@ -237,6 +236,12 @@ impl GroupEntry {
             known.aliases.retain(|alias| Some(alias) != left);
             known.aliases.insert(socket.clone());
         });
+    }
+
+    /// Like [`Self::split_name`]. The address `now_at`, to which the name leads now, does not go to its former server.
+    pub(crate) fn split_moved_name(&mut self, name: &Addr, now_at: Option<&Addr>, server: &Addr) {
+        self.edit(name, |known| known.aliases.retain(|alias| Some(alias) != now_at));
+        self.split_name(name, server);
     }
 
     /// A name leads to another instance now; the server that it meant is known by its address from here on.

@@ -62,12 +62,13 @@ impl Learning {
     }
 
     /// Begins to search for a master that seems dead, if its name may have been moved. Returns whether that was proposed.
-    pub(crate) fn search_master(&self, plan: &mut Plan<'_>, seen: SeenDeath) -> bool {
+    pub(crate) fn begin_search_for_master(&self, plan: &mut Plan<'_>, seen: SeenDeath) -> bool {
         self.moved_name.begin(plan, seen)
     }
 
-    /// Finds the master again if its address or name leads to another server. Returns whether everything else has to wait.
-    pub(crate) fn find_master(&mut self, plan: &mut Plan<'_>) -> bool {
+    /// Handles a virtual address that has moved, and continues a search for the master. Returns whether everything else has to
+    /// wait.
+    pub(crate) fn learn_moved_address(&mut self, plan: &mut Plan<'_>) -> bool {
         self.moved_name.look(plan) || learn_virtual_address(plan)
     }
 
@@ -90,9 +91,7 @@ fn learn_virtual_address(plan: &mut Plan<'_>) -> bool {
     let Some(VirtualAddress { addr, leads_to, former }) = see.moved_address() else { return false };
     let mut entry = see.record.draft();
     let result = if let Some(former) = former {
-        let socket = see.watches.last_address(addr);
-        entry.edit(addr, |known| known.aliases.retain(|alias| Some(alias) != socket));
-        entry.split_name(addr, former);
+        entry.split_moved_name(addr, see.watches.last_address(addr), former);
         format!("is monitored as {former}")
     } else {
         entry.instances.remove(addr);

@@ -61,10 +61,7 @@ impl MovedName {
         if other_process(see, watch, since).is_some()
             && there.facts_since(since).is_some_and(is_master)
         {
-            entry.edit(name, |known| {
-                known.aliases.retain(|alias| Some(alias) != watch.last_address());
-            });
-            entry.split_name(name, former);
+            entry.split_moved_name(name, watch.last_address(), former);
             let what = format!("{name} leads to a server outside the group now");
             let reason = format!("{what}; the master still runs, and is monitored as {former}");
             plan.warn(name, format!("clients that connect to {name} do not reach the master: point that name at {former} again"));
@@ -82,7 +79,8 @@ impl MovedName {
         let (name, watch) = (&see.record.master, see.master()?);
         let (socket, process) =
             (watch.socket()?, other_process(see, watch, see.record.process_known_at())?);
-        let is_free = |addr| see.record.instance_of(addr).is_none_or(|holder| holder == name);
+        let is_free =
+            |addr: &Addr| see.record.instance_of(addr).is_none_or(|holder| holder == name);
         if Some(process) == self.searched_for.as_ref()
             || !is_free(socket)
             || !has_linked_replica(see, watch)
@@ -90,9 +88,9 @@ impl MovedName {
         {
             return None;
         }
-        let former = see.former_server(&see.record, name, socket)?;
-        (is_free(&former) && !see.is_foreign(&former) && !is_of_another_host(&former, socket))
-            .then(|| former.clone())
+        see.former_server(&see.record, name, socket).filter(|former| {
+            is_free(former) && !see.is_foreign(former) && !is_of_another_host(former, socket)
+        })
     }
 }
 
