@@ -4,7 +4,7 @@ pub(crate) use std::collections::{BTreeMap, BTreeSet};
 pub(crate) use std::sync::Arc;
 pub(crate) use std::time::Duration;
 
-pub(crate) use failover_core::action::Action;
+pub(crate) use failover_core::action::{Action, Command};
 pub(crate) use failover_core::addr::Addr;
 pub(crate) use failover_core::event::{Answer, Event, GroupSpec, Health, Probed, Request};
 pub(crate) use failover_core::fleet::{Fleet, Policies};
@@ -39,6 +39,10 @@ pub(crate) struct Desk {
     pub(crate) answers: Vec<Answer>,
     /// The servers that the core sent a command, if the test expects any.
     pub(crate) commanded: Option<Vec<u16>>,
+    /// A master at which other servers may be pointed although the test expects no other command.
+    pub(crate) may_follow: Option<Addr>,
+    /// The servers that were pointed at it.
+    pub(crate) repointed: BTreeSet<Addr>,
     /// Proposals that wait until there is no other work, as with a slow broker.
     pub(crate) proposed: Vec<Event>,
     /// Proposals wait until the test passes them on.
@@ -95,6 +99,8 @@ impl Desk {
             without_server: Probed::Refused,
             answers: Vec::new(),
             commanded: None,
+            may_follow: None,
+            repointed: BTreeSet::new(),
             proposed: Vec::new(),
             holds_proposals: false,
             sockets: BTreeMap::new(),
@@ -158,6 +164,12 @@ impl Desk {
                 }
                 Action::Probe { group, addr, seq, .. } => self.answer_probe(&group, addr, seq),
                 Action::Answer { answer, .. } => self.answers.push(answer),
+                Action::Command { addr, command, .. }
+                    if matches!(&*command, Command::Follow { master, .. }
+                        if self.may_follow.as_ref() == Some(master) && addr != *master) =>
+                {
+                    self.repointed.insert(addr);
+                }
                 Action::Command { ref addr, .. } => match &mut self.commanded {
                     Some(commanded) => commanded.push(addr.port()),
                     None => panic!("nothing is to be changed here: {action:?}"),

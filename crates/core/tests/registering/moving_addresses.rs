@@ -25,16 +25,16 @@ impl Desk {
     /// The same servers, and a node that knows only this entry.
     fn with_new_node(self, entry: GroupEntry) -> Self {
         let mut desk = Self::new(&[]);
-        (desk.servers, desk.sockets, desk.commanded) = (self.servers, self.sockets, self.commanded);
+        (desk.servers, desk.sockets, desk.may_follow) =
+            (self.servers, self.sockets, self.may_follow);
         (desk.run_ids, desk.histories, desk.keys) = (self.run_ids, self.histories, self.keys);
         desk.commit(&group(), entry);
         desk
     }
 
-    #[track_caller]
-    fn assert_in_history(&self, words: &str) {
-        let history = &self.fleet.record().group(&group()).expect("it is there").history;
-        assert!(history.iter().any(|entry| entry.reason.contains(words)), "{history:#?}");
+    fn last_reason(&self) -> String {
+        let group = self.fleet.record().group(&group()).expect("it is there");
+        group.history.iter().max_by_key(|entry| &entry.id).expect("an entry").reason.clone()
     }
 }
 
@@ -71,7 +71,7 @@ fn the_history_says_when_the_server_behind_a_virtual_address_cannot_be_found() {
     desk.point_virtual_address_at(2);
     desk.pass(3000);
     assert_eq!(desk.hosts(), ["10.0.0.2"]);
-    desk.assert_in_history("is no longer monitored");
+    assert!(desk.last_reason().contains("is no longer monitored"), "{}", desk.last_reason());
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_moved_name_that_answers_before_the_new_masters_own_does_not_take_its_addres
 fn a_master_stays_the_master_if_a_new_node_finds_its_name_at_a_named_replica() {
     let mut before = group_of_three();
     before.sockets.insert(on_host("a"), ip(2));
-    before.commanded = Some(Vec::new());
+    before.may_follow = Some(ip(1));
     let entry = before.entry().clone();
     let mut desk = before.with_new_node(entry);
     desk.pass(310_000);
@@ -135,7 +135,7 @@ fn a_master_stays_the_master_when_its_name_moves_to_a_replica_that_has_just_rest
         desk.start("b", number, replica_of_name("a"));
         desk.histories.insert(ip(number), "a");
         desk.sockets.insert(on_host("a"), ip(number));
-        desk.commanded = Some(Vec::new());
+        desk.may_follow = Some(ip(1));
         desk.pass(3000);
         assert_eq!(desk.hosts(), ["10.0.0.1", &format!("b 10.0.0.{number}"), "c 10.0.0.3"]);
         assert_eq!(desk.entry().master, ip(1));
@@ -148,7 +148,7 @@ fn name_at_empty_server(followed: &str) -> Desk {
     desk.keys.extend([(ip(1), 1000), (ip(2), 1000), (ip(4), 0)]);
     desk.histories.insert(ip(4), "other");
     desk.start("a", 4, listing(&[]));
-    desk.commanded = Some(Vec::new());
+    desk.may_follow = Some(ip(1));
     desk
 }
 
@@ -165,7 +165,8 @@ fn a_master_stays_the_master_when_its_name_moves_to_an_empty_server() {
         desk.pass(3000);
         assert_eq!(desk.hosts(), ["10.0.0.1", "10.0.0.2"], "{followed} {is_new_node}");
         assert_eq!((&desk.entry().master, desk.entry().epoch), (&ip(1), 0));
-        desk.assert_in_history("the master still runs");
+        let history = &desk.fleet.record().group(&group()).expect("it is there").history;
+        assert!(history.iter().any(|entry| entry.reason.contains("the master still runs")));
     }
 }
 
@@ -181,6 +182,7 @@ fn a_master_that_is_not_found_at_its_former_address_has_restarted() {
         if is_reused {
             desk.start("stranger", 1, listing(&[]));
         }
+        desk.commanded = Some(Vec::new());
         desk.pass(1500);
         assert_eq!(desk.hosts(), ["10.0.0.2", "a 10.0.0.4"], "{followed} {is_reused}");
         assert_eq!(desk.entry().saga.as_ref().map(|saga| &saga.target), Some(&ip(2)));
@@ -222,6 +224,6 @@ fn a_replica_that_follows_a_moved_name_is_pointed_at_the_master() {
     for (followed, is_repointed) in [("a", true), ("10.0.0.1", false)] {
         let mut desk = name_at_empty_server(followed);
         desk.pass(3000);
-        assert_eq!(desk.commanded.is_some_and(|to| !to.is_empty()), is_repointed, "{followed}");
+        assert_eq!(desk.repointed, BTreeSet::from_iter(is_repointed.then(|| ip(2))), "{followed}");
     }
 }

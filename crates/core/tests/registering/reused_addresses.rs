@@ -42,11 +42,11 @@ fn names_that_both_led_to_the_wrong_replica_stay_two_instances() {
 fn a_master_whose_name_is_moved_to_a_named_replica_stays_the_master() {
     let mut desk = group_of_three();
     desk.sockets.insert(on_host("a"), ip(2));
-    desk.commanded = Some(Vec::new());
+    desk.may_follow = Some(ip(1));
     desk.pass(3000);
     assert_eq!(desk.hosts(), ["10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
     assert_eq!(desk.entry().master, ip(1));
-    assert_ne!(desk.commanded, Some(Vec::new()), "the replicas follow that name");
+    assert!(desk.repointed.contains(&on_host("b")), "it would follow itself under that name");
 }
 
 #[test]
