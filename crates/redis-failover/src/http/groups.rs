@@ -76,7 +76,10 @@ pub(super) fn path_param(which: Result<Path<String>, PathRejection>) -> Result<S
 /// The group that a request names. It may just have been added at another node, so this one catches up with the leader before
 /// it says that there is none.
 pub(super) async fn find(context: &ApiState, which: &str) -> Result<Arc<GroupView>, Problem> {
-    if context.published.group(which).is_none() && context.published.leader().is_some() {
+    if let Some(group) = context.published.group(which) {
+        return Ok(group);
+    }
+    if context.published.leader().is_some() {
         let caught_up = async {
             let _turn = context.catch_ups.acquire().await;
             context.cluster.wait_caught_up().await;
