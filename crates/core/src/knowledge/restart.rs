@@ -50,6 +50,17 @@ enum Compared {
     More { is_much: bool },
 }
 
+/// What the other instances have, compared with a master that restarted.
+#[derive(Default)]
+struct Comparison<'a> {
+    /// Whether one of them has data that the master lacks, and can take over. The rest is incomplete then.
+    has_successor: bool,
+    /// Those that have much more data and cannot take over, with the reason.
+    refused: Vec<(&'a Addr, String)>,
+    /// Those that have not said what they have.
+    absent: Vec<(&'a Addr, &'a Watch)>,
+}
+
 impl See<'_> {
     /// Why no instance is pointed at the recorded master although it answers as a master.
     pub(crate) fn unsettled_restart(&self) -> Option<String> {
@@ -105,36 +116,11 @@ impl See<'_> {
         if keys.is_none() && new.is_asking {
             ask.push(master.clone());
         }
-        let least = keys.into_iter().chain(watch.keys_least()).min();
-        let misses =
-            |count| least.zip(count).is_some_and(|(keys, count)| is_negligible(keys, count));
-        let mut lost_all = least == Some(0) || misses(watch.keys_before(Time::ZERO));
-        let mut absent = Vec::new();
-        let mut is_better_one_slow = false;
-        let mut refused = Vec::new();
-        for (addr, other) in self.others().filter(|(addr, _)| self.may_hold_group_data(addr)) {
-            match self.compare(&new, addr, other) {
-                Compared::NoMore => {}
-                Compared::Asked => ask.push(addr.clone()),
-                compared @ (Compared::Uncounted | Compared::Absent) => {
-                    ask.extend(matches!(compared, Compared::Uncounted).then(|| addr.clone()));
-                    lost_all |= misses(other.keys_since(Time::ZERO));
-                    is_better_one_slow |= other.state() == State::Up
-                        && other
-                            .facts()
-                            .is_some_and(|theirs| self.is_ahead(watch, theirs, Some(other)));
-                    absent.push(addr.to_string());
-                }
-                Compared::More { is_much } => match judge(&self.contest_if_emptied(), addr) {
-                    Ok(_) => {
-                        let recount = foreign.is_none() && keys.is_some() && is_count_old;
-                        *ask = recount.then(|| master.clone()).into_iter().collect();
-                        return self.judge_missing_data(recount);
-                    }
-                    Err(why) if is_much => refused.push((addr, why)),
-                    Err(_) => {}
-                },
-            }
+        let Comparison { has_successor, refused, absent } = self.compare_all(&new, ask);
+        if has_successor {
+            let recount = foreign.is_none() && keys.is_some() && is_count_old;
+            *ask = recount.then(|| master.clone()).into_iter().collect();
+            return self.judge_missing_data(recount);
         }
         // After a power cut the master may be seen a moment before its replicas are.
         if new.is_asking && !(ask.is_empty() && absent.is_empty()) {
@@ -143,24 +129,19 @@ impl See<'_> {
         if let Some(held) = self.hold_for(refused) {
             return held;
         }
-        // Writes that the master accepted since it came back empty do not end the wait, and neither does another restart.
-        let waited_for = self.reign.wait_ends_at().filter(|until| now < *until);
-        let until = waited_for.unwrap_or(since + self.policy.empty_wait);
-        if (lost_all || waited_for.is_some()) && !absent.is_empty() && now < until {
+        if let Some(waiting) = self.wait_for_absent(&new, &absent) {
             // Clients fill it meanwhile. An instance that comes back is compared with what it has by then.
             if watch.keys_now().is_some() && is_count_old {
                 ask.push(master.clone());
             }
-            let why = format!(
-                "{master} restarted with {}, and there is no answer yet from {}, which may have its data; no replica \
-                 is pointed at {master} before {until}",
-                describe_keys(watch),
-                absent.join(", ")
-            );
-            return Restarted::Waiting { until, why };
+            return waiting;
         }
         // After a power cut all machines are busy. An instance that had more is awaited until it would count as down.
         let until = asked_since + self.policy.max_down_time;
+        let is_better_one_slow = absent.iter().any(|(_, other)| {
+            other.state() == State::Up
+                && other.facts().is_some_and(|theirs| self.is_ahead(watch, theirs, Some(other)))
+        });
         if is_better_one_slow && now < until {
             return Restarted::Asking { until };
         }
@@ -169,6 +150,56 @@ impl See<'_> {
                 "{master} has the data of the group {group}: its address was given to another server, which is left alone; \
                  no other instance can take over"
             ))
+        })
+    }
+
+    /// Compares each other instance. Adds those whose key count has to be read to `ask`.
+    fn compare_all(&self, new: &NewProcess<'_>, ask: &mut Vec<Addr>) -> Comparison<'_> {
+        let mut found = Comparison::default();
+        for (addr, other) in self.others().filter(|(addr, _)| self.may_hold_group_data(addr)) {
+            match self.compare(new, addr, other) {
+                Compared::NoMore => {}
+                Compared::Asked => ask.push(addr.clone()),
+                Compared::Uncounted => {
+                    ask.push(addr.clone());
+                    found.absent.push((addr, other));
+                }
+                Compared::Absent => found.absent.push((addr, other)),
+                Compared::More { is_much } => match judge(&self.contest_if_emptied(), addr) {
+                    Ok(_) => return Comparison { has_successor: true, ..found },
+                    Err(why) if is_much => found.refused.push((addr, why)),
+                    Err(_) => {}
+                },
+            }
+        }
+        found
+    }
+
+    /// The verdict while a master that has lost nearly all its data waits for instances that may still have them.
+    fn wait_for_absent(
+        &self,
+        new: &NewProcess<'_>,
+        absent: &[(&Addr, &Watch)],
+    ) -> Option<Restarted> {
+        let (master, watch) = (&self.record.master, new.watch);
+        let least = new.keys.into_iter().chain(watch.keys_least()).min();
+        let misses =
+            |count| least.zip(count).is_some_and(|(keys, count)| is_negligible(keys, count));
+        let lost_all = least == Some(0)
+            || misses(watch.keys_before(Time::ZERO))
+            || absent.iter().any(|(_, other)| misses(other.keys_since(Time::ZERO)));
+        // Writes that the master accepted since it came back empty do not end the wait, and neither does another restart.
+        let waited_for = self.reign.wait_ends_at().filter(|until| self.now < *until);
+        let until = waited_for.unwrap_or(watch.process_since() + self.policy.empty_wait);
+        ((lost_all || waited_for.is_some()) && !absent.is_empty() && self.now < until).then(|| {
+            let names: Vec<String> = absent.iter().map(|(addr, _)| addr.to_string()).collect();
+            let why = format!(
+                "{master} restarted with {}, and there is no answer yet from {}, which may have its data; no replica \
+                 is pointed at {master} before {until}",
+                describe_keys(watch),
+                names.join(", ")
+            );
+            Restarted::Waiting { until, why }
         })
     }
 

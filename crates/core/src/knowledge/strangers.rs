@@ -70,44 +70,56 @@ impl See<'_> {
                     )
                 })
             }
-            // Without a replication id, a master cannot be identified.
-            Role::Master { .. } if facts.replication_id.is_none() || watch.keys_now() == Some(0) => None,
-            Role::Master { .. } if self.has_only_unknown_replicas(facts) => Some(format!(
+            Role::Master { .. } => self.master_not_ours_because(addr, known, watch),
+        }
+    }
+
+    /// The same for an attached instance that answers as a master, and is not the recorded one.
+    fn master_not_ours_because(&self, addr: &Addr, known: &Known, watch: &Watch) -> Option<String> {
+        let (master, facts, manners) = (&self.record.master, watch.facts()?, self.manners());
+        // Without a replication id, a master cannot be identified.
+        if facts.replication_id.is_none() || watch.keys_now() == Some(0) {
+            return None;
+        }
+        if self.has_only_unknown_replicas(facts) {
+            return Some(format!(
                 "{addr} is a master of replicas that do not belong to this group: its address may have been given to \
                  another server, which is left alone; forget it in this group"
-            )),
-            Role::Master { .. } if self.has_no_own_writes(facts) => None,
-            Role::Master { .. } if known.may_return_as_master() => {
-                let (keys, most) = self
-                    .holds_more_than_ever(addr)
-                    .filter(|_| !self.is_counted_after_master(addr))?;
-                Some(format!(
-                    "{addr} was a master of this group and has {keys} {holds} now, but there were never more than {most}: \
-                     following {master} would delete its data. Forget it if it is a different server now. If not, keep its \
-                     data with a forced failover to it, or point it at {master} to drop them",
-                    holds = self.manners().holds
-                ))
-            }
-            Role::Master { .. } if self.record.shares_history(facts) => Some(format!(
+            ));
+        }
+        if self.has_no_own_writes(facts) {
+            return None;
+        }
+        if known.may_return_as_master() {
+            let (keys, most) =
+                self.holds_more_than_ever(addr).filter(|_| !self.is_counted_after_master(addr))?;
+            return Some(format!(
+                "{addr} was a master of this group and has {keys} {holds} now, but there were never more than {most}: \
+                 following {master} would delete its data. Forget it if it is a different server now. If not, keep its \
+                 data with a forced failover to it, or point it at {master} to drop them",
+                holds = manners.holds
+            ));
+        }
+        if self.record.shares_history(facts) {
+            return Some(format!(
                 "{addr} was a replica, became a master, and has accepted writes that no other instance has: keep them with \
                  a forced failover to it, or point it at {master} to drop them; if it is a different server now, which began \
                  with a copy of this group's data, forget it"
-            )),
-            Role::Master { .. } => {
-                let manners = self.manners();
-                let keys = watch.keys_now().map(|keys| manners.amount(keys));
-                let cause = match known.was_master {
-                    true => ". It had saved its role: check whether its configuration file is replaced at each start",
-                    false => "",
-                };
-                Some(format!(
-                    "{addr} was a replica and is a master now, with {} that this group may not have: it may be a \
-                     different server, and following {master} would delete its data. Forget it if it is, or point it at \
-                     {master} if its data can go{cause}",
-                    keys.as_deref().unwrap_or(manners.holds)
-                ))
-            }
+            ));
         }
+        let keys = watch.keys_now().map(|keys| manners.amount(keys));
+        let cause = match known.was_master {
+            true => {
+                ". It had saved its role: check whether its configuration file is replaced at each start"
+            }
+            false => "",
+        };
+        Some(format!(
+            "{addr} was a replica and is a master now, with {} that this group may not have: it may be a \
+             different server, and following {master} would delete its data. Forget it if it is, or point it at \
+             {master} if its data can go{cause}",
+            keys.as_deref().unwrap_or(manners.holds)
+        ))
     }
 
     /// Whether what another node read at an address is an old master of the group that has to follow the recorded one. This
