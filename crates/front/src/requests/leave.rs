@@ -23,42 +23,15 @@ impl PendingRequests {
         {
             return Err(CannotResume);
         }
+        let states = self.states(refused);
         let old = std::mem::take(&mut self.bytes);
         let mut entries = std::mem::take(&mut self.entries);
-        let (answered, sent) = (std::mem::take(&mut self.answered), std::mem::take(&mut self.sent));
-        self.answered_bytes = 0;
+        let answered = std::mem::take(&mut self.answered);
+        (self.sent, self.answered_bytes) = (0, 0);
         self.state.watched_elsewhere |= std::mem::take(&mut self.is_watching);
-        let mut states = Vec::with_capacity(entries.len());
-        let mut at = 0;
-        for (index, entry) in entries.iter().enumerate() {
-            at += entry.bytes as usize;
-            states.push(match index {
-                index if index < answered => None,
-                index if index < answered.saturating_add(refused) && at <= sent => {
-                    Some(RequestState::Refused)
-                }
-                _ if at <= sent => Some(RequestState::NoReply),
-                _ => Some(RequestState::Unsent),
-            });
-        }
         let scopes = self.scopes(entries.make_contiguous(), &states);
         let actions: Vec<RequestAction> = (0..entries.len())
-            .map(|index| match (states[index], scopes[index]) {
-                // The client already has the reply, and the transaction is not replayed.
-                (None, Scope::Transaction { exec_has_no_reply: true, .. }) => {
-                    RequestAction::Reply(FrontReply::Queued)
-                }
-                (None, _) => RequestAction::Resend,
-                (Some(state), scope) => {
-                    match (choose_action(entries[index].kind, state, scope), entries[index].reply) {
-                        // The server got a harmless request in its place.
-                        (RequestAction::Reply(_), OwedReply::Replaced(reply)) => {
-                            RequestAction::Reply(reply)
-                        }
-                        (action, _) => action,
-                    }
-                }
-            })
+            .map(|index| action_for(&entries[index], states[index], scopes[index]))
             .collect();
         let is_unknown =
             |action: &RequestAction| *action == RequestAction::Reply(FrontReply::Unknown);
@@ -93,6 +66,21 @@ impl PendingRequests {
         self.next.at = self.next.at - self.next.begin + begin;
         self.next.begin = begin;
         self.parse().map_err(|_| CannotResume)
+    }
+
+    /// How far each request has come; `None` if it was answered. The server refused the first `refused` of the others.
+    fn states(&self, refused: usize) -> Vec<Option<RequestState>> {
+        let mut end = 0;
+        let state = |(index, entry): (usize, &Entry)| {
+            end += entry.bytes as usize;
+            let position = index.checked_sub(self.answered)?;
+            Some(match end <= self.sent {
+                true if position < refused => RequestState::Refused,
+                true => RequestState::NoReply,
+                false => RequestState::Unsent,
+            })
+        };
+        self.entries.iter().enumerate().map(state).collect()
     }
 
     fn requeue(
@@ -164,5 +152,21 @@ impl PendingRequests {
             }
         }
         Ok(())
+    }
+}
+
+/// What happens to one request. `state` is `None` if it was answered.
+fn action_for(entry: &Entry, state: Option<RequestState>, scope: Scope) -> RequestAction {
+    match (state, scope) {
+        // The client already has the reply, and the transaction is not replayed.
+        (None, Scope::Transaction { exec_has_no_reply: true, .. }) => {
+            RequestAction::Reply(FrontReply::Queued)
+        }
+        (None, _) => RequestAction::Resend,
+        (Some(state), scope) => match (choose_action(entry.kind, state, scope), entry.reply) {
+            // The server got a harmless request in its place.
+            (RequestAction::Reply(_), OwedReply::Replaced(reply)) => RequestAction::Reply(reply),
+            (action, _) => action,
+        },
     }
 }

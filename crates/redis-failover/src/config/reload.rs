@@ -15,83 +15,15 @@ impl Config {
         new: Self,
         is_registered: &dyn Fn(&str) -> bool,
     ) -> Vec<String> {
-        // Without `..`, so that a new setting cannot be forgotten here.
-        let Self {
-            addr,
-            tls,
-            operate_tokens_file,
-            read_tokens_file,
-            http_names,
-            sentinel_addr,
-            sentinel_password_file,
-            sentinel_users,
-            sentinel_more_addrs,
-            sentinel_announce_addr,
-            fronts,
-            // This value is made from `raft`.
-            node: _,
-            masters,
-            masters_state,
-            groups,
-            policy,
-            credentials,
-            scripts,
-            script_limits,
-            webhooks,
-            xcodis,
-            codis,
-            broker,
-            cluster_secret,
-            cluster_open,
-            raft,
-            zk,
-            etcd,
-            log,
-            log_file,
-            reload_on_hup,
-            notes: _,
-            journal,
-        } = new;
-        let restart_only = [
-            ("addr", self.addr == addr),
-            ("the certificate for clients", self.tls == tls),
-            ("operate_tokens_file", self.operate_tokens_file == operate_tokens_file),
-            ("read_tokens_file", self.read_tokens_file == read_tokens_file),
-            ("http_names", self.http_names == http_names),
-            ("sentinel_addr", self.sentinel_addr == sentinel_addr),
-            ("sentinel_password_file", self.sentinel_password_file == sentinel_password_file),
-            ("the users of Sentinel clients", self.sentinel_users == sentinel_users),
-            (
-                "more addresses for Sentinel clients",
-                self.sentinel_more_addrs == sentinel_more_addrs,
-            ),
-            ("sentinel_announce_addr", self.sentinel_announce_addr == sentinel_announce_addr),
-            ("[[front]]", self.fronts == fronts),
-            ("scripts", self.scripts == scripts && self.script_limits == script_limits),
-            ("[[webhook]]", webhooks_are_same(&self.webhooks, &webhooks)),
-            ("[xcodis]", self.xcodis == xcodis),
-            ("[codis]", self.codis == codis),
-            ("broker", self.broker == broker),
-            ("cluster_secret", exposed(&self.cluster_secret) == exposed(&cluster_secret)),
-            ("cluster_open", self.cluster_open == cluster_open),
-            ("node_addr", self.raft.addr == raft.addr),
-            ("[raft]", self.raft == RaftConfig { addr: self.raft.addr.clone(), ..raft }),
-            ("[zk]", zk_parts(&self.zk) == zk_parts(&zk)),
-            ("[etcd]", etcd_parts(&self.etcd) == etcd_parts(&etcd)),
-            ("log_format", self.log.format == log.format),
-            ("log_file", self.log_file == log_file),
-            ("reload_on_hup", self.reload_on_hup == reload_on_hup),
-            ("journal_file", self.journal == journal),
-        ];
-        let differs = restart_only.into_iter().filter(|(_, is_same)| !is_same);
-        let mut needs_restart: Vec<String> = differs.map(|(name, _)| name.to_owned()).collect();
-        if !self.credentials.apply_reload(credentials) {
+        let mut needs_restart = self.changes_that_need_restart(&new);
+        if !self.credentials.apply_reload(new.credentials) {
             needs_restart.push("the login of the servers".to_owned());
         }
         // An empty list replaces nothing.
-        let replaces_all =
-            masters_state == SavedState::New && !(masters.is_empty() && groups.is_empty());
-        let mut groups: Vec<GroupConfig> = groups
+        let replaces_all = new.masters_state == SavedState::New
+            && !(new.masters.is_empty() && new.groups.is_empty());
+        let mut groups: Vec<GroupConfig> = new
+            .groups
             .into_iter()
             .map(|group| self.merged(group, is_registered, &mut needs_restart))
             .collect();
@@ -107,13 +39,88 @@ impl Config {
             }
         }
         self.groups = groups;
-        self.masters = masters;
-        self.masters_state = masters_state;
-        self.policy = policy;
-        self.log = LogConfig { level: log.level, ..self.log };
+        self.masters = new.masters;
+        self.masters_state = new.masters_state;
+        self.policy = new.policy;
+        self.log = LogConfig { level: new.log.level, ..self.log };
         // Some rules depend on the times of the broker, which have not changed.
         self.derive_values();
         needs_restart
+    }
+
+    /// The names of the settings of the node that differ, and are only read at the start.
+    fn changes_that_need_restart(&self, new: &Self) -> Vec<String> {
+        // Without `..`, so that a new setting cannot be forgotten here.
+        let Self {
+            addr,
+            tls,
+            operate_tokens_file,
+            read_tokens_file,
+            http_names,
+            sentinel_addr,
+            sentinel_password_file,
+            sentinel_users,
+            sentinel_more_addrs,
+            sentinel_announce_addr,
+            fronts,
+            scripts,
+            script_limits,
+            webhooks,
+            xcodis,
+            codis,
+            broker,
+            cluster_secret,
+            cluster_open,
+            raft,
+            zk,
+            etcd,
+            log,
+            log_file,
+            reload_on_hup,
+            journal,
+            // `apply_reload` applies these.
+            masters: _,
+            masters_state: _,
+            groups: _,
+            policy: _,
+            credentials: _,
+            // These are not settings.
+            node: _,
+            notes: _,
+        } = new;
+        let restart_only = [
+            ("addr", self.addr == *addr),
+            ("the certificate for clients", self.tls == *tls),
+            ("operate_tokens_file", self.operate_tokens_file == *operate_tokens_file),
+            ("read_tokens_file", self.read_tokens_file == *read_tokens_file),
+            ("http_names", self.http_names == *http_names),
+            ("sentinel_addr", self.sentinel_addr == *sentinel_addr),
+            ("sentinel_password_file", self.sentinel_password_file == *sentinel_password_file),
+            ("the users of Sentinel clients", self.sentinel_users == *sentinel_users),
+            (
+                "more addresses for Sentinel clients",
+                self.sentinel_more_addrs == *sentinel_more_addrs,
+            ),
+            ("sentinel_announce_addr", self.sentinel_announce_addr == *sentinel_announce_addr),
+            ("[[front]]", self.fronts == *fronts),
+            ("scripts", self.scripts == *scripts && self.script_limits == *script_limits),
+            ("[[webhook]]", webhooks_are_same(&self.webhooks, webhooks)),
+            ("[xcodis]", self.xcodis == *xcodis),
+            ("[codis]", self.codis == *codis),
+            ("broker", self.broker == *broker),
+            ("cluster_secret", exposed(&self.cluster_secret) == exposed(cluster_secret)),
+            ("cluster_open", self.cluster_open == *cluster_open),
+            ("node_addr", self.raft.addr == raft.addr),
+            ("[raft]", self.raft == RaftConfig { addr: self.raft.addr.clone(), ..raft.clone() }),
+            ("[zk]", zk_parts(&self.zk) == zk_parts(zk)),
+            ("[etcd]", etcd_parts(&self.etcd) == etcd_parts(etcd)),
+            ("log_format", self.log.format == log.format),
+            ("log_file", self.log_file == *log_file),
+            ("reload_on_hup", self.reload_on_hup == *reload_on_hup),
+            ("journal_file", self.journal == *journal),
+        ];
+        let differs = restart_only.into_iter().filter(|(_, is_same)| !is_same);
+        differs.map(|(name, _)| name.to_owned()).collect()
     }
 
     /// The new settings of a group, without those that need a restart.

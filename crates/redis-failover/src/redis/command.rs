@@ -17,6 +17,7 @@ use super::connection::ServerConnection;
 use super::dialogue::{Broken, ReplyMeaning};
 use super::flavor::{self, CommandSet};
 use super::info::{self, Replication, ServerInfo};
+use super::mark_state::MarkState;
 use super::resp::Frame;
 use crate::clock::Clock;
 use crate::fault;
@@ -59,37 +60,8 @@ pub(super) async fn run_command(
         );
     };
     let command_set = server.commands;
-    if let Command::Promote { run_id: Some(run_id), .. } = command
-        && server.run_id.as_ref() != Some(run_id)
-    {
-        return CommandResult::Refused(
-            "it restarted after it was elected and may have lost its data, or its address leads to another server now; the \
-             process that answers there was not promoted"
-                .to_owned(),
-        );
-    }
-    if run_id.is_some() && server.run_id.as_ref() != run_id {
-        return CommandResult::Refused(
-            "the server at this address was restarted or replaced since this was decided; it was not changed".to_owned(),
-        );
-    }
-    if let Command::Follow { master_run_id: Some(run_id), .. }
-    | Command::Demote { master_run_id: Some(run_id), .. } = command
-        && server.run_id.as_ref().or(connection.dialogue.mark.get()) == Some(run_id)
-    {
-        return CommandResult::Refused(
-            "it is the master itself under another address; it was not told to follow itself"
-                .to_owned(),
-        );
-    }
-    if let Command::Follow { keep: Keep::Nothing, .. } = command
-        && connection.dialogue.mark.is_blocked()
-    {
-        return CommandResult::Refused(
-            "a script blocks it, so it cannot be told from the master, and its data were not replaced; restart it if the \
-             script does not end"
-                .to_owned(),
-        );
+    if let Some(why) = wrong_process(&server, &mut connection.dialogue.mark, run_id, command) {
+        return CommandResult::Refused(why.to_owned());
     }
     let mut exchange = CommandExchange { connection, clock, allowed, probe_replies };
     let before = match command {
@@ -132,6 +104,45 @@ pub(super) async fn run_command(
             CommandResult::Unknown(format!("the reply to the command cannot be read: {what}"))
         }
     }
+}
+
+/// Why this server may not be the process that the command is for; `None` if it is.
+fn wrong_process(
+    server: &ServerInfo,
+    mark: &mut MarkState,
+    run_id: Option<&Arc<str>>,
+    command: &Command,
+) -> Option<&'static str> {
+    if let Command::Promote { run_id: Some(run_id), .. } = command
+        && server.run_id.as_ref() != Some(run_id)
+    {
+        return Some(
+            "it restarted after it was elected and may have lost its data, or its address leads to another server now; the \
+             process that answers there was not promoted",
+        );
+    }
+    if run_id.is_some() && server.run_id.as_ref() != run_id {
+        return Some(
+            "the server at this address was restarted or replaced since this was decided; it was not changed",
+        );
+    }
+    if let Command::Follow { master_run_id: Some(run_id), .. }
+    | Command::Demote { master_run_id: Some(run_id), .. } = command
+        && server.run_id.as_ref().or(mark.get()) == Some(run_id)
+    {
+        return Some(
+            "it is the master itself under another address; it was not told to follow itself",
+        );
+    }
+    if let Command::Follow { keep: Keep::Nothing, .. } = command
+        && mark.is_blocked()
+    {
+        return Some(
+            "a script blocks it, so it cannot be told from the master, and its data were not replaced; restart it if the \
+             script does not end",
+        );
+    }
+    None
 }
 
 type CommandOutcome = Result<Result<(Facts, Vec<String>), String>, Broken>;

@@ -201,95 +201,84 @@ impl Dialogue {
                 None => "the server sent a reply without a request".to_owned(),
             }));
         };
-        if let (ExpectedReply::Login | ExpectedReply::Server, Frame::Error(text)) =
-            (&expect, &frame)
-        {
-            let error = ServerError::new(text);
-            // These errors are sent before the server reads anything, so they are not replies to a question.
-            if error.kind() == ErrorKind::TooManyClients || error.sentence().starts_with("DENIED") {
-                let health = error.health(self.login_error.as_deref()).map_err(Broken::Garbage)?;
-                return Err(Broken::Rejected(health));
-            }
+        if matches!(expect, ExpectedReply::Login | ExpectedReply::Server) {
+            self.check_not_rejected(&frame)?;
         }
         match expect {
             ExpectedReply::Login => {
                 if let Frame::Error(text) = &frame {
                     self.login_error = Some(ServerError::new(text).sentence().to_owned());
                 }
-                Ok(ReplyMeaning::Partial)
             }
-            ExpectedReply::Name => Ok(ReplyMeaning::Partial),
-            ExpectedReply::Server if matches!(self.mark, MarkState::Lost) => Err(Broken::Ended),
+            ExpectedReply::Name => {}
+            ExpectedReply::Server if matches!(self.mark, MarkState::Lost) => {
+                return Err(Broken::Ended);
+            }
             ExpectedReply::Server => {
                 if let Some(text) = frame.text() {
                     self.note_server(text)?;
                 }
-                Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::Persistence => {
                 self.has_no_log = frame.text().map_or(Some(false), info::has_no_log);
-                Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::PingPeriod => {
                 self.ping_period_secs = setting(&frame).and_then(|secs| secs.parse().ok());
-                Ok(ReplyMeaning::Partial)
             }
-            ExpectedReply::AnnouncedHost => {
-                self.announced_host = setting(&frame).map(Box::from);
-                Ok(ReplyMeaning::Partial)
-            }
-            ExpectedReply::Keys => {
-                self.keys.note_reply(frame.text().and_then(info::keys));
-                Ok(ReplyMeaning::Partial)
-            }
-            ExpectedReply::Memory => {
-                self.memory = frame.text().and_then(info::memory);
-                Ok(ReplyMeaning::Partial)
-            }
+            ExpectedReply::AnnouncedHost => self.announced_host = setting(&frame).map(Box::from),
+            ExpectedReply::Keys => self.keys.note_reply(frame.text().and_then(info::keys)),
+            ExpectedReply::Memory => self.memory = frame.text().and_then(info::memory),
             ExpectedReply::MinReplicas => {
                 self.min_replicas = None;
                 if let Frame::Array(pairs) = &frame {
                     self.min_replicas = min_replicas(pairs);
                 }
-                Ok(ReplyMeaning::Partial)
             }
-            ExpectedReply::Ping => {
-                self.health = Some(self.health_of(&frame));
-                Ok(ReplyMeaning::Partial)
-            }
+            ExpectedReply::Ping => self.health = Some(self.health_of(&frame)),
             ExpectedReply::Replication { seq, asked_at } => {
                 let probed = self.probe_result(&frame, asked_at)?;
                 self.last_reply = Some(now);
-                if matches!(self.expected.front(), Some(ExpectedReply::Role)) {
-                    self.awaiting_role = Some((seq, probed));
-                    return Ok(ReplyMeaning::Partial);
+                if !matches!(self.expected.front(), Some(ExpectedReply::Role)) {
+                    return Ok(ReplyMeaning::Probe(seq, probed));
                 }
-                Ok(ReplyMeaning::Probe(seq, probed))
+                self.awaiting_role = Some((seq, probed));
             }
             ExpectedReply::Role => {
-                let Some((seq, mut probed)) = self.awaiting_role.take() else {
-                    return Ok(ReplyMeaning::Partial);
-                };
-                if let Probed::Replied { facts: Some(facts), .. } = &mut probed {
-                    info::apply_role_reply(facts, &frame);
+                if let Some((seq, mut probed)) = self.awaiting_role.take() {
+                    if let Probed::Replied { facts: Some(facts), .. } = &mut probed {
+                        info::apply_role_reply(facts, &frame);
+                    }
+                    return Ok(ReplyMeaning::Probe(seq, probed));
                 }
-                Ok(ReplyMeaning::Probe(seq, probed))
             }
             ExpectedReply::Command => {
                 self.last_reply = Some(now);
-                Ok(ReplyMeaning::Command(frame))
+                return Ok(ReplyMeaning::Command(frame));
             }
-            ExpectedReply::Rewrite => {
-                if let (Frame::Error(text), Some((group, addr))) = (&frame, &self.instance) {
-                    let sentence = ServerError::new(text);
-                    tracing::warn!(
-                        %group,
-                        "{addr}: CONFIG REWRITE was refused: {sentence}; it forgets its new role when it restarts; start it \
-                         with a configuration file that it may write"
-                    );
-                }
-                Ok(ReplyMeaning::Partial)
-            }
+            ExpectedReply::Rewrite => self.warn_if_rewrite_refused(&frame),
+        }
+        Ok(ReplyMeaning::Partial)
+    }
+
+    /// Fails for an error that the server sends before it reads anything, which is not the reply to a question.
+    fn check_not_rejected(&self, frame: &Frame) -> Result<(), Broken> {
+        let Frame::Error(text) = frame else { return Ok(()) };
+        let error = ServerError::new(text);
+        if error.kind() == ErrorKind::TooManyClients || error.sentence().starts_with("DENIED") {
+            let health = error.health(self.login_error.as_deref()).map_err(Broken::Garbage)?;
+            return Err(Broken::Rejected(health));
+        }
+        Ok(())
+    }
+
+    fn warn_if_rewrite_refused(&self, reply: &Frame) {
+        if let (Frame::Error(text), Some((group, addr))) = (reply, &self.instance) {
+            let sentence = ServerError::new(text);
+            tracing::warn!(
+                %group,
+                "{addr}: CONFIG REWRITE was refused: {sentence}; it forgets its new role when it restarts; start it with a \
+                 configuration file that it may write"
+            );
         }
     }
 
