@@ -1,8 +1,10 @@
 //! The flags of `failover-sim`.
 
+use std::time::Duration;
+
 use failover_core::instance::Flavor;
 use failover_core::mutation::Mutation;
-use failover_sim::{DriverMistake, Naming, cores, scenario};
+use failover_sim::{DriverMistake, Naming, Options, cores, scenario};
 
 pub(crate) const USAGE: &str = "\
 usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--cut-leader] [--names HOW]
@@ -35,17 +37,9 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--c
 #[derive(Debug)]
 pub(crate) struct SimOptions {
     pub(crate) task: SimTask,
-    pub(crate) minutes: u64,
-    pub(crate) flavor: Option<Flavor>,
-    pub(crate) mistake: Option<Mistake>,
+    /// The settings of runs that begin with a seed.
+    pub(crate) options: Options,
     pub(crate) shrink: bool,
-    pub(crate) digests: bool,
-    pub(crate) late_commits: bool,
-    pub(crate) cut_leader: bool,
-    pub(crate) role_name: bool,
-    pub(crate) flushdb: bool,
-    pub(crate) undated_dumps: bool,
-    pub(crate) names: Option<Naming>,
 }
 
 #[derive(Debug)]
@@ -58,146 +52,146 @@ pub(crate) enum SimTask {
     Journal(String),
 }
 
-/// A mistake that is made on purpose.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Mistake {
-    Core(Mutation),
-    Driver(DriverMistake),
+/// The flags as they were given, before they are checked against each other.
+#[derive(Default)]
+struct Flags {
+    help: bool,
+    list: bool,
+    shrink: bool,
+    seed: Option<u64>,
+    seeds: Option<u64>,
+    from: u64,
+    jobs: Option<u64>,
+    scenario: Option<String>,
+    journal: Option<String>,
+    options: Options,
+    /// The first flag that has an effect only with `--seed` or `--seeds`.
+    seed_flag: Option<String>,
 }
 
 /// Reads the flags, as `--flag value` or `--flag=value`.
 pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions, String> {
-    let (mut seed, mut seeds, mut from, mut minutes, mut jobs) = (None, None, None, None, None);
-    let (mut scenario, mut journal, mut mistake, mut flavor) = (None, None, None, None);
-    let (mut list, mut help, mut shrink, mut digests) = (false, false, false, false);
-    let (mut late_commits, mut cut_leader, mut role_name) = (false, false, false);
-    let (mut flushdb, mut undated_dumps) = (false, false);
-    let mut names = None;
+    let mut flags = Flags::default();
     while let Some(arg) = args.next() {
-        let (flag, value) = match arg.split_once('=') {
-            Some((flag, value)) => (flag.to_owned(), Some(value.to_owned())),
-            None => (arg, None),
-        };
-        let switch = match flag.as_str() {
-            "--help" | "-h" => Some(&mut help),
-            "--list" => Some(&mut list),
-            "--shrink" => Some(&mut shrink),
-            "--digests" => Some(&mut digests),
-            "--cut-leader" => Some(&mut cut_leader),
-            "--role-name" => Some(&mut role_name),
-            "--late-commits" => Some(&mut late_commits),
-            "--flushdb" => Some(&mut flushdb),
-            "--undated-dumps" => Some(&mut undated_dumps),
-            _ => None,
-        };
-        if let Some(switch) = switch {
-            *switch = true;
-            continue;
+        match arg.split_once('=') {
+            Some((flag, value)) => flags.set(flag, || Some(value.to_owned()))?,
+            None => flags.set(&arg, || args.next())?,
         }
-        let place = match flag.as_str() {
-            "--scenario" | "--journal" | "--mutation" | "--flavor" | "--names" => {
-                let value =
-                    value.or_else(|| args.next()).ok_or_else(|| format!("{flag} needs a value"))?;
-                match flag.as_str() {
-                    "--scenario" => scenario = Some(value),
-                    "--journal" => journal = Some(value),
-                    "--flavor" => flavor = Some(flavor_of(&value)?),
-                    "--names" => {
-                        names = Some(
-                            Naming::from_word(&value).ok_or("--names needs announced or listed")?,
-                        );
-                    }
-                    _ => mistake = Some(mistake_of(&value)?),
-                }
-                continue;
+    }
+    flags.check()?;
+    Ok(SimOptions { task: flags.task()?, options: flags.options, shrink: flags.shrink })
+}
+
+impl Flags {
+    /// Calls `next` only if the flag has a value.
+    fn set(&mut self, flag: &str, next: impl FnOnce() -> Option<String>) -> Result<(), String> {
+        let value = || next().ok_or_else(|| format!("{flag} needs a value"));
+        match flag {
+            "--help" | "-h" => self.help = true,
+            "--list" => self.list = true,
+            "--shrink" => self.shrink = true,
+            "--digests" => self.options.digest = true,
+            "--seed" => self.seed = Some(number(flag, &value()?)?),
+            "--seeds" => self.seeds = Some(number(flag, &value()?)?),
+            "--from" => self.from = number(flag, &value()?)?,
+            "--jobs" => self.jobs = Some(number(flag, &value()?)?),
+            "--scenario" => self.scenario = Some(value()?),
+            "--journal" => self.journal = Some(value()?),
+            _ => {
+                set_seed_flag(&mut self.options, flag, value)?;
+                self.seed_flag.get_or_insert_with(|| flag.to_owned());
             }
-            "--seed" => &mut seed,
-            "--seeds" => &mut seeds,
-            "--from" => &mut from,
-            "--minutes" => &mut minutes,
-            "--jobs" => &mut jobs,
-            other => return Err(format!("there is no flag {other}")),
-        };
-        let value =
-            value.or_else(|| args.next()).ok_or_else(|| format!("{flag} needs a number"))?;
-        let number: u64 =
-            value.parse().map_err(|_| format!("{flag} needs a number, not {value:?}"))?;
-        *place = Some(number);
-    }
-    let has_seed_flags = minutes.is_some()
-        || flavor.is_some()
-        || mistake.is_some()
-        || late_commits
-        || cut_leader
-        || role_name
-        || flushdb
-        || undated_dumps
-        || names.is_some();
-    if has_seed_flags && (scenario.is_some() || journal.is_some()) {
-        return Err(
-            "--minutes, --flavor, --late-commits, --cut-leader, --names, --role-name, --flushdb, --undated-dumps and --mutation need --seed or --seeds".to_owned()
-        );
-    }
-    if names == Some(Naming::Announced) && flavor == Some(Flavor::Ledisdb) {
-        return Err("LedisDB announces no name: use --names listed".to_owned());
-    }
-    if shrink && matches!(mistake, Some(Mistake::Driver(_))) {
-        return Err(
-            "--shrink cannot be used with a mistake of the driver: a scenario file cannot name one"
-                .to_owned(),
-        );
-    }
-    let minutes = minutes.unwrap_or(10);
-    if minutes == 0 || minutes > 1_000_000 {
-        return Err("--minutes must be between 1 and 1000000".to_owned());
-    }
-    let task = match (list, seed, seeds, scenario, journal) {
-        _ if help => SimTask::Help,
-        (true, None, None, None, None) => SimTask::List,
-        (false, Some(seed), None, None, None) => SimTask::One { seed },
-        (false, None, Some(0), None, None) => return Err("--seeds must be at least 1".to_owned()),
-        (false, None, Some(seeds), None, None) => {
-            let jobs = jobs.map_or_else(cores, |jobs| usize::try_from(jobs).unwrap_or(usize::MAX));
-            if jobs == 0 || jobs > 1024 {
-                return Err("--jobs must be between 1 and 1024".to_owned());
-            }
-            SimTask::Many { from: from.unwrap_or(0), seeds, jobs }
         }
-        (false, None, None, Some(path), None) => SimTask::Scenario(path),
-        (false, None, None, None, Some(path)) => SimTask::Journal(path),
-        _ => {
+        Ok(())
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if let Some(flag) = &self.seed_flag
+            && (self.scenario.is_some() || self.journal.is_some())
+        {
+            return Err(format!("flags such as {flag} need --seed or --seeds"));
+        }
+        if self.options.names == Some(Naming::Announced)
+            && self.options.flavor == Some(Flavor::Ledisdb)
+        {
+            return Err("LedisDB announces no name: use --names listed".to_owned());
+        }
+        if self.shrink && self.options.wrong.is_some() {
             return Err(
-                "give exactly one of --seed, --seeds, --scenario, --journal, --list".to_owned()
+                "--shrink cannot be used with a mistake of the driver: a scenario file cannot name one"
+                    .to_owned(),
             );
         }
-    };
-    Ok(SimOptions {
-        task,
-        minutes,
-        flavor,
-        mistake,
-        shrink,
-        digests,
-        late_commits,
-        cut_leader,
-        role_name,
-        flushdb,
-        undated_dumps,
-        names,
-    })
+        Ok(())
+    }
+
+    fn task(&self) -> Result<SimTask, String> {
+        match (self.list, self.seed, self.seeds, &self.scenario, &self.journal) {
+            _ if self.help => Ok(SimTask::Help),
+            (true, None, None, None, None) => Ok(SimTask::List),
+            (false, Some(seed), None, None, None) => Ok(SimTask::One { seed }),
+            (false, None, Some(0), None, None) => Err("--seeds must be at least 1".to_owned()),
+            (false, None, Some(seeds), None, None) => {
+                let jobs = self
+                    .jobs
+                    .map_or_else(cores, |jobs| usize::try_from(jobs).unwrap_or(usize::MAX));
+                if jobs == 0 || jobs > 1024 {
+                    return Err("--jobs must be between 1 and 1024".to_owned());
+                }
+                Ok(SimTask::Many { from: self.from, seeds, jobs })
+            }
+            (false, None, None, Some(path), None) => Ok(SimTask::Scenario(path.clone())),
+            (false, None, None, None, Some(path)) => Ok(SimTask::Journal(path.clone())),
+            _ => {
+                Err("give exactly one of --seed, --seeds, --scenario, --journal, --list".to_owned())
+            }
+        }
+    }
+}
+
+/// Reads a flag that changes what happens in the run of a seed.
+fn set_seed_flag(
+    options: &mut Options,
+    flag: &str,
+    value: impl FnOnce() -> Result<String, String>,
+) -> Result<(), String> {
+    match flag {
+        "--cut-leader" => options.cut_leader = true,
+        "--role-name" => options.role_name = true,
+        "--late-commits" => options.late_commits = true,
+        "--flushdb" => options.flushdb = true,
+        "--undated-dumps" => options.undated_dumps = true,
+        "--flavor" => options.flavor = Some(flavor_of(&value()?)?),
+        "--mutation" => (options.mutation, options.wrong) = mistake_of(&value()?)?,
+        "--names" => {
+            let naming = Naming::from_word(&value()?);
+            options.names = Some(naming.ok_or("--names needs announced or listed")?);
+        }
+        "--minutes" => match number(flag, &value()?)? {
+            minutes @ 1..=1_000_000 => options.faults_for = Duration::from_secs(minutes * 60),
+            _ => return Err("--minutes must be between 1 and 1000000".to_owned()),
+        },
+        _ => return Err(format!("there is no flag {flag}")),
+    }
+    Ok(())
+}
+
+fn number(flag: &str, value: &str) -> Result<u64, String> {
+    value.parse().map_err(|_| format!("{flag} needs a number, not {value:?}"))
 }
 
 fn flavor_of(name: &str) -> Result<Flavor, String> {
     scenario::flavor(name).ok_or_else(|| format!("there is no model of {name} servers"))
 }
 
-fn mistake_of(name: &str) -> Result<Mistake, String> {
+/// The mistake with this name, which either the core or the driver makes.
+fn mistake_of(name: &str) -> Result<(Option<Mutation>, Option<DriverMistake>), String> {
     let of_core = Mutation::ALL.into_iter().find(|known| known.name() == name);
     let of_driver = DriverMistake::ALL.into_iter().find(|known| known.name() == name);
-    of_core
-        .map(Mistake::Core)
-        .or(of_driver.map(Mistake::Driver))
-        .ok_or_else(|| format!("there is no mutation {name}; --list names them"))
+    match (of_core, of_driver) {
+        (None, None) => Err(format!("there is no mutation {name}; --list names them")),
+        found => Ok(found),
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ use std::io::{BufReader, Write as _};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 use failover_core::mutation::Mutation;
 use failover_sim::invariants::ALL;
@@ -17,7 +16,7 @@ use failover_sim::{DriverMistake, Options, Outcome, run};
 
 mod flags;
 
-use flags::{Mistake, SimOptions, SimTask, USAGE};
+use flags::{SimOptions, SimTask, USAGE};
 
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
@@ -27,7 +26,7 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const SHRINK_TRIES: u32 = 500;
 
 fn main() -> ExitCode {
-    let args = match flags::parse(std::env::args().skip(1)) {
+    let SimOptions { task, options, shrink } = match flags::parse(std::env::args().skip(1)) {
         Ok(args) => args,
         Err(why) => return usage_error(&format!("{why}\n{USAGE}")),
     };
@@ -36,8 +35,7 @@ fn main() -> ExitCode {
     let mut say = |line: &str| {
         let _ = writeln!(out, "{line}");
     };
-    let options = options(&args);
-    match &args.task {
+    match &task {
         SimTask::Help => {
             say(USAGE);
             ExitCode::SUCCESS
@@ -51,7 +49,7 @@ fn main() -> ExitCode {
             for line in &outcome.journal {
                 say(line);
             }
-            report(&[outcome], &options, args.shrink, &mut say)
+            report(&[outcome], &options, shrink, &mut say)
         }
         SimTask::Many { from, seeds, jobs } => {
             let (outcomes, kinds) = run_many(*from, *seeds, *jobs, &options);
@@ -66,12 +64,12 @@ fn main() -> ExitCode {
             for (kind, times) in kinds {
                 say(&format!("{times:>9} {kind}"));
             }
-            report(&outcomes, &options, args.shrink, &mut say)
+            report(&outcomes, &options, shrink, &mut say)
         }
         SimTask::Scenario(path) => {
             match read_scenario(path).and_then(|text| Scenario::parse(&text)) {
                 Err(why) => usage_error(&format!("{path}: {why}")),
-                Ok(scenario) => run_scenario(&scenario, args.shrink, &mut say),
+                Ok(scenario) => run_scenario(&scenario, shrink, &mut say),
             }
         }
         SimTask::Journal(path) => match File::open(path) {
@@ -84,40 +82,6 @@ fn main() -> ExitCode {
 fn usage_error(why: &str) -> ExitCode {
     eprintln!("failover-sim: {why}");
     ExitCode::from(2)
-}
-
-fn options(args: &SimOptions) -> Options {
-    let (mutation, wrong) = match args.mistake {
-        Some(Mistake::Core(mutation)) => (Some(mutation), None),
-        Some(Mistake::Driver(wrong)) => (None, Some(wrong)),
-        None => (None, None),
-    };
-    let faults_for = Duration::from_secs(args.minutes * 60);
-    let SimOptions {
-        flavor,
-        digests: digest,
-        late_commits,
-        cut_leader,
-        role_name,
-        flushdb,
-        undated_dumps,
-        names,
-        ..
-    } = *args;
-    Options {
-        faults_for,
-        mutation,
-        wrong,
-        flavor,
-        digest,
-        late_commits,
-        cut_leader,
-        role_name,
-        flushdb,
-        undated_dumps,
-        names,
-        ..Options::default()
-    }
 }
 
 fn list(say: &mut impl FnMut(&str)) {

@@ -238,7 +238,7 @@ impl BestPromoted {
         moment: Moment,
         truth: &Truth<'_>,
     ) -> Result<(), String> {
-        let Some((entry, master)) = truth.entry.zip(truth.recorded) else { return Ok(()) };
+        let Some(master) = truth.recorded else { return Ok(()) };
         let (candidate, kept) = (&truth.addrs[chosen], truth.servers[chosen].data().len());
         let emptied = truth.had_lost_its_data(master, truth.now - RECENT_IF_EMPTIED);
         let (recent, was) = match moment {
@@ -254,13 +254,10 @@ impl BestPromoted {
         let unread = unread.is_some_and(|long| long < RECENT_IF_EMPTIED);
         let news = if emptied || unread { RECENT_IF_EMPTIED } else { recent };
         // No node can know the writes of a master that restarted empty and has not been read since.
-        if truth.has_undetected_loss() {
-            return Ok(());
-        }
-        let unread = truth.servers[master].started_empty_at().is_some_and(|began| {
+        let is_restart_unread = truth.servers[master].started_empty_at().is_some_and(|began| {
             truth.reachability.lost_for(master, truth.now) >= truth.now.since(began)
         });
-        if unread {
+        if truth.has_undetected_loss() || is_restart_unread {
             return Ok(());
         }
         let was_monitored = truth.now.since(self.unmonitored_at)
@@ -268,20 +265,7 @@ impl BestPromoted {
         // The few writes that a master accepted after it lost its data are given up to save the rest.
         for (other, server) in truth.servers.iter().enumerate() {
             let given_up = tried.iter().any(|attempt| attempt.addr == truth.addrs[other]);
-            let heard = truth
-                .reachability
-                .reached_by_all_for(other, truth.now)
-                .is_some_and(|long| long > ANSWERED_AFTER);
-            if other == chosen
-                || other == master
-                || given_up
-                || truth.is_forgotten(other)
-                || !heard
-                || self.is_forbidden(entry, &truth.addrs[other])
-                || owes_copy(entry, &truth.addrs[other])
-                || server.is_ledisdb() && server.role() != ModelRole::Replica(master)
-                || !self.is_known_eligible(server, truth.now)
-            {
+            if other == chosen || given_up || !self.could_be_elected(other, truth) {
                 continue;
             }
             if !emptied
@@ -309,6 +293,20 @@ impl BestPromoted {
             }
         }
         Ok(())
+    }
+
+    /// Whether the nodes must know that a server can replace the recorded master.
+    fn could_be_elected(&self, index: usize, truth: &Truth<'_>) -> bool {
+        let Some((entry, master)) = truth.entry.zip(truth.recorded) else { return false };
+        let (server, addr) = (&truth.servers[index], &truth.addrs[index]);
+        let reached_for = truth.reachability.reached_by_all_for(index, truth.now);
+        index != master
+            && !truth.is_forgotten(index)
+            && reached_for.is_some_and(|long| long > ANSWERED_AFTER)
+            && !self.is_forbidden(entry, addr)
+            && !owes_copy(entry, addr)
+            && (!server.is_ledisdb() || server.role() == ModelRole::Replica(master))
+            && self.is_known_eligible(server, truth.now)
     }
 
     /// Whether the server that was elected last has restarted since.

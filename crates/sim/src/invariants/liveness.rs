@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use failover_core::addr::Addr;
 use failover_core::record::{GroupEntry, Status};
 use failover_core::view::GroupView;
 
@@ -60,11 +61,47 @@ pub(crate) fn check_settled(
     if !entry.confirmed && servers[master].role() != ModelRole::Master {
         return Ok(());
     }
+    let chained = check_roles(servers, entry, master, says("ReplicaOfWrongMaster"))?;
+    let mut repaired = entry.instances.iter().filter(|(addr, _)| !chained.contains(addr));
+    if let Some((addr, _)) = repaired.find(|(_, known)| known.copy.is_some()) {
+        return Err(format!("{addr} does not have its full copy yet"));
+    }
+    // A server that loses the setting at every restart is fenced again with a growing delay.
+    let open = |server: &&Server| {
+        let settings = server.settings();
+        fenced && settings.rewrites && !settings.min_replicas.is_on()
+    };
+    if let Some(open) = servers.iter().find(open) {
+        return Err(format!("{} is not fenced", open.addr()));
+    }
+    let forgetful = fenced && servers.iter().any(|server| !server.settings().rewrites);
+    for view in views {
+        if view.master != entry.master {
+            return Err(format!("a node shows {} as the master", view.master));
+        }
+        let reported = !chained.is_empty() && view.diagnosis.name == "ReplicaOfWrongMaster"
+            || forgetful && view.diagnosis.name == "FencingNotDurable"
+            || alone && view.diagnosis.name == "NoEligibleReplica";
+        if view.diagnosis.name != "Healthy" && !reported {
+            return Err(format!("a node says {}: {}", view.diagnosis.name, view.diagnosis.reason));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that `master` accepts writes, and that all other servers follow it. Returns those that follow it through another
+/// replica, which is allowed if a node reports it.
+fn check_roles<'a>(
+    servers: &'a [Server],
+    entry: &GroupEntry,
+    master: usize,
+    is_chain_reported: bool,
+) -> Result<Vec<&'a Addr>, String> {
     let is_chained = |server: &Server, of: usize| {
         let attached = entry.instances.get(server.addr()).is_some_and(|known| known.attached);
         let middle = &servers[of];
         let below = middle.role() == ModelRole::Replica(master) && middle.is_link_up();
-        !attached && below && server.is_link_up() && says("ReplicaOfWrongMaster")
+        !attached && below && server.is_link_up() && is_chain_reported
     };
     let mut chained = Vec::new();
     for (index, server) in servers.iter().enumerate() {
@@ -93,29 +130,5 @@ pub(crate) fn check_settled(
             (ModelRole::Replica(_), false) => {}
         }
     }
-    let mut repaired = entry.instances.iter().filter(|(addr, _)| !chained.contains(addr));
-    if let Some((addr, _)) = repaired.find(|(_, known)| known.copy.is_some()) {
-        return Err(format!("{addr} does not have its full copy yet"));
-    }
-    // A server that loses the setting at every restart is fenced again with a growing delay.
-    let open = |server: &&Server| {
-        let settings = server.settings();
-        fenced && settings.rewrites && !settings.min_replicas.is_on()
-    };
-    if let Some(open) = servers.iter().find(open) {
-        return Err(format!("{} is not fenced", open.addr()));
-    }
-    let forgetful = fenced && servers.iter().any(|server| !server.settings().rewrites);
-    for view in views {
-        if view.master != entry.master {
-            return Err(format!("a node shows {} as the master", view.master));
-        }
-        let reported = !chained.is_empty() && view.diagnosis.name == "ReplicaOfWrongMaster"
-            || forgetful && view.diagnosis.name == "FencingNotDurable"
-            || alone && view.diagnosis.name == "NoEligibleReplica";
-        if view.diagnosis.name != "Healthy" && !reported {
-            return Err(format!("a node says {}: {}", view.diagnosis.name, view.diagnosis.reason));
-        }
-    }
-    Ok(())
+    Ok(chained)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use failover_core::addr::Addr;
 use failover_core::policy::Policy;
 use failover_core::time::Time;
 
@@ -51,7 +52,6 @@ impl NoFalseAlarm {
                 self.last_healthy_life[index] = server.life();
             }
         }
-        let silent = truth.reachability.lost_for(recorded, truth.now);
         let Observation::Vetted { node, candidate } = seen else { return Ok(()) };
         // The server with more data may be wiped between its last probe and the election.
         let sees = truth
@@ -62,17 +62,10 @@ impl NoFalseAlarm {
             return Ok(());
         }
         let master = &truth.servers[recorded];
-        // A master that restarted empty, or as a replica, has only the data that it copied since. Promoting a server with
-        // more saves writes. If both have taken as many different writes since, either choice loses as many.
-        let has_more = |candidate: &Server| {
-            let (kept, its) = (Values::of(master), candidate.data());
-            its.len() >= master.data().len() && its.iter().any(|write| !kept.contains(write.value))
-        };
-        let saves = truth.index(candidate).is_some_and(|index| has_more(&truth.servers[index]));
-        let judged_within = RESTART_JUDGED_WITHIN + truth.hook_delay;
-        let has_restarted =
-            master.life() > 0 && truth.now.since(master.state_since()) < judged_within;
-        if (master.started_empty_at().is_some() || has_restarted) && saves {
+        if truth
+            .index(candidate)
+            .is_some_and(|index| saves_writes(truth, master, &truth.servers[index]))
+        {
             return Ok(());
         }
         // LedisDB answers nothing while a promotion waits for its connection to another server.
@@ -103,28 +96,47 @@ impl NoFalseAlarm {
         if ended || master.role() != ModelRole::Master {
             return Ok(());
         }
+        self.check_silence(truth, *node, recorded, &entry.master)
+            .map_err(|why| format!("{candidate} was elected, but {why}"))
+    }
+
+    /// Checks that a master whose process runs was silent for long enough, while the electing node was awake.
+    fn check_silence(
+        &self,
+        truth: &Truth<'_>,
+        node: usize,
+        recorded: usize,
+        master: &Addr,
+    ) -> Result<(), String> {
+        let silent = truth.reachability.lost_for(recorded, truth.now);
         // Measured by the fastest possible clock.
         let silence = self.policy.max_down_time * 100 / (100 + CLOCK_DRIFT_PERCENT_MAX);
         if silent + TRANSIT_MAX < silence {
-            return Err(format!(
-                "{candidate} was elected, but {} was healthy {} ms ago",
-                entry.master,
-                silent.as_millis()
-            ));
+            return Err(format!("{master} was healthy {} ms ago", silent.as_millis()));
         }
         // A node that was cut off from the master has heard nothing for longer than the others.
-        let silent = silent.max(truth.reachability.lost_by_node_for(*node, recorded, truth.now));
+        let silent = silent.max(truth.reachability.lost_by_node_for(node, recorded, truth.now));
         // A node detects its own pause by the timers that it missed.
         let untold = self.policy.check_interval + self.policy.stall_limit;
-        let still = truth.reachability.paused_for(*node, (truth.now - silent, truth.now), untold);
+        let still = truth.reachability.paused_for(node, (truth.now - silent, truth.now), untold);
         if silent.saturating_sub(still) + TRANSIT_MAX < silence {
             return Err(format!(
-                "{candidate} was elected, but during the {} ms of silence from {}, node {node} was paused for {} ms",
+                "during the {} ms of silence from {master}, node {node} was paused for {} ms",
                 silent.as_millis(),
-                entry.master,
                 still.as_millis()
             ));
         }
         Ok(())
     }
+}
+
+/// A master that restarted empty, or as a replica, has only the data that it copied since. Promoting a server with more saves
+/// writes. If both have taken as many different writes since, either choice loses as many.
+fn saves_writes(truth: &Truth<'_>, master: &Server, candidate: &Server) -> bool {
+    let judged_within = RESTART_JUDGED_WITHIN + truth.hook_delay;
+    let has_restarted = master.life() > 0 && truth.now.since(master.state_since()) < judged_within;
+    let (kept, its) = (Values::of(master), candidate.data());
+    (master.started_empty_at().is_some() || has_restarted)
+        && its.len() >= master.data().len()
+        && its.iter().any(|write| !kept.contains(write.value))
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use failover_core::action::Command;
-use failover_core::record::{Kind, Status};
+use failover_core::record::{GroupEntry, Kind, Status};
 use failover_core::time::Time;
 
 use super::{Observation, Truth};
@@ -71,36 +71,40 @@ impl OneMaster {
             return Ok(());
         };
         let Some(recorded) = truth.recorded else { return Ok(()) };
-        if let Observation::Sent { addr, command: Command::Promote { .. }, .. } = seen
-            && **addr != entry.master
-            && entry
-                .saga
-                .as_ref()
-                .is_some_and(|saga| saga.history.kind == Kind::Switchover && saga.target == **addr)
-        {
-            let old = &truth.servers[recorded];
-            // A demoted server that restarts is a master again before any node can know it.
-            let long = truth.now.since(old.state_since()) > RESTARTED_BEFORE;
-            // A master that was cut off before its demotion is replaced like any dead master.
-            let lost = truth.counts_as_dead(recorded);
-            if old.takes_writes()
-                && old.is_serving()
-                && long
-                && !lost
-                && !truth.changed_by_hand[recorded]
-            {
+        check_switchover(seen, truth, entry, recorded)?;
+        self.note_members(truth, entry, recorded);
+        self.note_substitutes(truth, recorded);
+        let is_doubted = self.note_doubts(truth, recorded);
+        let may_demote = serves(truth, recorded)
+            && is_reached(truth, recorded)
+            && !is_doubted
+            && entry.status == Status::Active;
+        for index in 0..truth.servers.len() {
+            if !(may_demote && self.must_be_demoted(truth, entry, recorded, index)) {
+                self.second_master_since[index] = None;
+                continue;
+            }
+            // The time starts again with each new leader.
+            let led = truth.reachability.reached_by_all_for(index, truth.now).unwrap_or_default();
+            let since =
+                (*self.second_master_since[index].get_or_insert(truth.now)).max(truth.now - led);
+            // A manual change is left in place for a while.
+            let patience = if truth.changed_by_hand[index] { DRIFT_WAIT } else { Duration::ZERO };
+            if truth.now.since(since) > DEMOTED_WITHIN + patience {
                 return Err(format!(
-                    "{addr} is promoted in a switchover while {} is still a master",
-                    entry.master
+                    "{} has been a master beside {} for {} s",
+                    truth.addrs[index],
+                    entry.master,
+                    truth.now.since(since).as_secs()
                 ));
             }
         }
-        let serves = |index: usize| {
-            let server = &truth.servers[index];
-            server.takes_writes() && server.is_serving()
-        };
+        Ok(())
+    }
+
+    /// Notes the servers that the nodes have certainly read in their recorded roles.
+    fn note_members(&mut self, truth: &Truth<'_>, entry: &GroupEntry, recorded: usize) {
         self.attached.resize(truth.servers.len(), false);
-        self.substitute_in.resize(truth.servers.len(), None);
         self.followed_in.resize(truth.servers.len(), 0);
         for (index, server) in truth.servers.iter().enumerate() {
             if self.attached[index] && self.followed_in[index] == server.life() {
@@ -123,6 +127,31 @@ impl OneMaster {
                 self.followed_in[index] = server.life();
             }
         }
+    }
+
+    /// Notes the manually promoted servers that are masters while the recorded master is away. Such a server may hold the only
+    /// copy of some writes, so an operator decides.
+    fn note_substitutes(&mut self, truth: &Truth<'_>, recorded: usize) {
+        self.substitute_in.resize(truth.servers.len(), None);
+        let life = truth.servers[recorded].life();
+        let has_restarted = self
+            .last_master
+            .replace((recorded, life))
+            .is_some_and(|(of, was)| of == recorded && was != life);
+        let was_away = || has_restarted || !serves(truth, recorded) || !is_reached(truth, recorded);
+        for (index, server) in truth.servers.iter().enumerate() {
+            let is_master = server.role() == ModelRole::Master;
+            let has_kept_data = |life| life == server.life() || server.started_empty_at().is_none();
+            self.substitute_in[index]
+                .take_if(|life| index == recorded || !is_master || !has_kept_data(*life));
+            if truth.changed_by_hand[index] && is_master && was_away() {
+                self.substitute_in[index] = Some(server.life());
+            }
+        }
+    }
+
+    /// Notes whether the recorded master has lost data. Returns whether the nodes may doubt its data.
+    fn note_doubts(&mut self, truth: &Truth<'_>, recorded: usize) -> bool {
         // A master that restarted without its data counts as dead, and no server is made to follow it.
         if truth.has_master_lost_data {
             self.emptied_at = Some(truth.now);
@@ -145,74 +174,72 @@ impl OneMaster {
                 let began = server.started_empty_at();
                 began.is_some_and(|at| truth.now.since(at) < EMPTY_WAIT + DEMOTED_WITHIN)
             });
-        let doubted = doubted || waited_for || took_over_nothing || truth.may_be_held(recorded);
-        let acted_on = serves(recorded) && !doubted && entry.status == Status::Active;
-        // The master of a server outside the group may belong to another group.
-        let leads_forgotten = |index: usize| {
-            (0..truth.servers.len()).any(|other| {
-                truth.is_forgotten(other)
-                    && truth.servers[other].role() == ModelRole::Replica(index)
-            })
-        };
-        let life = truth.servers[recorded].life();
-        let has_restarted = self
-            .last_master
-            .replace((recorded, life))
-            .is_some_and(|(of, was)| of == recorded && was != life);
-        for (index, since) in self.second_master_since.iter_mut().enumerate() {
-            let reached =
-                |server| truth.reachability.reached_by_all_for(server, truth.now).is_some();
-            // If the second master has this much more data, an operator decides.
-            let held = |server: usize| truth.servers[server].data().len();
-            let is_missed = || held(recorded) < held(index) / EMPTY_RATIO;
-            let known = || entry.instances.get(&truth.addrs[index]);
-            let is_stranger = || {
-                truth.servers[index].is_ledisdb() && !known().is_some_and(|known| known.attached)
-            };
-            // A manually promoted server that was a master while the recorded master was away may hold the only copy of some
-            // writes, so an operator decides.
-            let server = &truth.servers[index];
-            let is_master = server.role() == ModelRole::Master;
-            let by_hand = truth.changed_by_hand[index] && is_master;
-            let has_kept_data = |life| life == server.life() || server.started_empty_at().is_none();
-            self.substitute_in[index]
-                .take_if(|life| index == recorded || !is_master || !has_kept_data(*life));
-            if by_hand && (has_restarted || !serves(recorded) || !reached(recorded)) {
-                self.substitute_in[index] = Some(server.life());
-            }
-            // If it was promoted right after a restart, it may be another server that began with a copy of the data.
-            let is_unproven = by_hand && self.followed_in[index] != server.life();
-            if !acted_on
-                || is_unproven
-                || index == recorded
-                || self.substitute_in[index].is_some()
-                || !serves(index)
-                || !self.attached[index]
-                || is_missed()
-                || is_stranger()
-                || truth.is_forgotten(index)
-                || self.dropped.contains(&index) && !known().is_some_and(|known| known.was_master)
-                || leads_forgotten(index)
-                || !reached(index)
-                || !reached(recorded)
-            {
-                *since = None;
-                continue;
-            }
-            // The time starts again with each new leader.
-            let led = truth.reachability.reached_by_all_for(index, truth.now).unwrap_or_default();
-            let since = (*since.get_or_insert(truth.now)).max(truth.now - led);
-            // A manual change is left in place for a while.
-            let patience = if truth.changed_by_hand[index] { DRIFT_WAIT } else { Duration::ZERO };
-            if truth.now.since(since) > DEMOTED_WITHIN + patience {
-                return Err(format!(
-                    "{} has been a master beside {} for {} s",
-                    truth.addrs[index],
-                    entry.master,
-                    truth.now.since(since).as_secs()
-                ));
-            }
-        }
-        Ok(())
+        doubted || waited_for || took_over_nothing || truth.may_be_held(recorded)
     }
+
+    /// Whether a server is a second master that the nodes can reach, and may not leave to an operator.
+    fn must_be_demoted(
+        &self,
+        truth: &Truth<'_>,
+        entry: &GroupEntry,
+        recorded: usize,
+        index: usize,
+    ) -> bool {
+        if index == recorded || !serves(truth, index) || !is_reached(truth, index) {
+            return false;
+        }
+        let (server, known) = (&truth.servers[index], entry.instances.get(&truth.addrs[index]));
+        // If it was promoted right after a restart, it may be another server that began with a copy of the data.
+        let is_unproven = truth.changed_by_hand[index]
+            && server.role() == ModelRole::Master
+            && self.followed_in[index] != server.life();
+        let is_unknown = !self.attached[index]
+            || truth.is_forgotten(index)
+            || server.is_ledisdb() && !known.is_some_and(|known| known.attached)
+            || self.dropped.contains(&index) && !known.is_some_and(|known| known.was_master);
+        let has_needed_data = self.substitute_in[index].is_some()
+            || truth.servers[recorded].data().len() < server.data().len() / EMPTY_RATIO;
+        // The master of a server outside the group may belong to another group.
+        let leads_forgotten = (0..truth.servers.len()).any(|other| {
+            truth.is_forgotten(other) && truth.servers[other].role() == ModelRole::Replica(index)
+        });
+        !(is_unproven || is_unknown || has_needed_data || leads_forgotten)
+    }
+}
+
+/// A switchover promotes its candidate only after it has demoted the old master.
+fn check_switchover(
+    seen: &Observation<'_>,
+    truth: &Truth<'_>,
+    entry: &GroupEntry,
+    recorded: usize,
+) -> Result<(), String> {
+    if let Observation::Sent { addr, command: Command::Promote { .. }, .. } = seen
+        && **addr != entry.master
+        && entry
+            .saga
+            .as_ref()
+            .is_some_and(|saga| saga.history.kind == Kind::Switchover && saga.target == **addr)
+    {
+        let old = &truth.servers[recorded];
+        // A demoted server that restarts is a master again before any node can know it.
+        let long = truth.now.since(old.state_since()) > RESTARTED_BEFORE;
+        // A master that was cut off before its demotion is replaced like any dead master.
+        let lost = truth.counts_as_dead(recorded);
+        if serves(truth, recorded) && long && !lost && !truth.changed_by_hand[recorded] {
+            return Err(format!(
+                "{addr} is promoted in a switchover while {} is still a master",
+                entry.master
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn serves(truth: &Truth<'_>, index: usize) -> bool {
+    truth.servers[index].takes_writes() && truth.servers[index].is_serving()
+}
+
+fn is_reached(truth: &Truth<'_>, index: usize) -> bool {
+    truth.reachability.reached_by_all_for(index, truth.now).is_some()
 }

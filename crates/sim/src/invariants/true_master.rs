@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use failover_core::action::Command;
 use failover_core::policy::{OnFailedFailover, Policy};
-use failover_core::record::{Kind, Phase, Status};
+use failover_core::record::{GroupEntry, Kind, Phase, Status};
 use failover_core::time::Time;
 
 use super::{Observation, Truth};
@@ -65,6 +65,17 @@ impl TrueMaster {
         }
         let Observation::Committed { before: Some(before) } = seen else { return Ok(()) };
         let Some(entry) = truth.entry else { return Ok(()) };
+        self.check_new_master(before, entry, truth)?;
+        self.check_halt(before, entry, truth)
+    }
+
+    /// A commit that changes the master names a server that is one.
+    fn check_new_master(
+        &self,
+        before: &GroupEntry,
+        entry: &GroupEntry,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
         if entry.master != before.master
             // A registration follows a chain of replicas one address at a time.
             && entry.confirmed
@@ -79,6 +90,16 @@ impl TrueMaster {
         {
             return Err(format!("{} is recorded as the master, but is a replica", entry.master));
         }
+        Ok(())
+    }
+
+    /// A commit that gives up a failover halts the group, if a promotion may have changed a server.
+    fn check_halt(
+        &mut self,
+        before: &GroupEntry,
+        entry: &GroupEntry,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
         let failed = before.saga.as_ref().is_some_and(|saga| {
             saga.phase == Phase::Decided
                 && matches!(saga.history.kind, Kind::Failover | Kind::ManualFailover)

@@ -27,10 +27,16 @@ impl World {
         self.clients.aim_at(aim);
     }
 
-    /// Carries out an operator action.
+    /// Carries out an operator action, unless an operator would not take it now.
     pub fn operate(&mut self, operation: Operation) {
+        if !self.is_sensible(&operation) {
+            return;
+        }
         let group = self.group.clone();
         let named = |to: Option<usize>| to.map(|to| self.addrs[to].clone());
+        let add =
+            |master| Request::Add(vec![GroupSpec { name: None, master, replicas: Vec::new() }]);
+        let follow = |master| Command::Follow { master, master_run_id: None, keep: Keep::Common };
         let request = match operation {
             Operation::Switchover { to } => Request::Switchover {
                 group,
@@ -39,8 +45,6 @@ impl World {
                 dry_run: false,
                 by: None,
             },
-            // An operator does not make another team's server the master.
-            Operation::Failover { to: Some(to), .. } if self.strangers.at[to].is_some() => return,
             Operation::Failover { to, force } => {
                 Request::Failover { group, to: named(to), force, dry_run: false, by: None }
             }
@@ -49,40 +53,15 @@ impl World {
                 Request::Pause { group: Some(group), reason: None, until }
             }
             Operation::Resume => Request::Resume(group),
+            Operation::PauseAll => Request::Pause { group: None, reason: None, until: None },
+            Operation::ResumeAll => Request::ResumeAll,
             Operation::Rule { server, never } => {
                 let given = GivenRule { rule: Rule::Never, expires_at: None };
                 let (addr, rule) = (self.addrs[server].clone(), never.then_some(given));
                 Request::Rule { group, addr, rule }
             }
-            Operation::PromoteByHand(server) => {
-                let command = Command::Promote { run_id: None, at_least: None, fence: None };
-                self.change_by_hand(&operation, server, &command);
-                return;
-            }
-            Operation::FollowByHand { server, of } => {
-                let master = self.address_to_follow(of);
-                let command = Command::Follow { master, master_run_id: None, keep: Keep::Common };
-                self.change_by_hand(&operation, server, &command);
-                return;
-            }
-            // An operator does not remove a group with wrong roles, or one whose record lists pending full copies.
-            Operation::Replace
-            | Operation::ReplaceByNone
-            | Operation::ReplaceByAddress
-            | Operation::ReplaceByNames
-                if !self.is_healthy()
-                    || self.owes_copies()
-                    || self.has_script
-                    || self.has_server_started_by_name() =>
-            {
-                return;
-            }
-            Operation::Replace => {
-                self.add_later(false);
-                Request::Remove(vec![group.to_string()])
-            }
-            Operation::ReplaceByNames => {
-                self.add_later(true);
+            Operation::Replace | Operation::ReplaceByNames => {
+                self.add_later(matches!(operation, Operation::ReplaceByNames));
                 Request::Remove(vec![group.to_string()])
             }
             Operation::ReplaceByNone => {
@@ -93,50 +72,64 @@ impl World {
                 self.add_later(false);
                 Request::Remove(vec![self.addrs[self.recorded()].to_string()])
             }
-            Operation::PauseAll => Request::Pause { group: None, reason: None, until: None },
-            Operation::ResumeAll => Request::ResumeAll,
             Operation::Forget(server) => {
-                if !self.may_be_forgotten(server) {
-                    return;
-                }
                 self.forgotten[server] = true;
                 Request::Forget { group, addr: self.addrs[server].clone() }
             }
-            Operation::AddByName(server) => {
-                if !self.is_healthy() || self.has_script {
-                    return;
-                }
-                let master = name_of(server);
-                Request::Add(vec![GroupSpec { name: None, master, replicas: Vec::new() }])
+            Operation::AddByName(server) => add(name_of(server)),
+            Operation::AddByRole => add(role_name()),
+            Operation::Idle(idle) => self.idle_request(idle),
+            Operation::AskFollower => return self.ask_follower(&operation),
+            Operation::PromoteByHand(server) => {
+                let command = Command::Promote { run_id: None, at_least: None, fence: None };
+                return self.change_by_hand(&operation, server, &command);
             }
-            Operation::AddByRole => {
-                // If the name resolved to another server, it would belong to another group.
-                if !self.is_healthy() || self.can_move_name(self.recorded()) {
-                    return;
-                }
-                let master = role_name();
-                Request::Add(vec![GroupSpec { name: None, master, replicas: Vec::new() }])
+            Operation::FollowByHand { server, of } => {
+                let command = follow(self.address_to_follow(of));
+                return self.change_by_hand(&operation, server, &command);
             }
             Operation::FollowByName(server) => {
-                let recorded = self.recorded();
-                if server != recorded && !self.servers[server].is_ledisdb() {
-                    let master = name_of(recorded);
-                    let command =
-                        Command::Follow { master, master_run_id: None, keep: Keep::Common };
-                    self.change_by_hand(&operation, server, &command);
-                }
-                return;
+                return self.change_by_hand(&operation, server, &follow(name_of(self.recorded())));
             }
-            Operation::AskFollower => {
-                self.ask_follower(&operation);
-                return;
-            }
-            // While the group is removed, such a request would add it under another name.
-            Operation::Idle(_) if self.committed_entry().is_none() => return,
-            Operation::Idle(idle) => self.idle_request(idle),
         };
         self.note_operation(&operation);
         self.send_request(request);
+    }
+
+    /// Whether an operator would take this action now.
+    fn is_sensible(&self, operation: &Operation) -> bool {
+        match *operation {
+            // An operator does not make another team's server the master.
+            Operation::Failover { to, .. } => to.is_none_or(|to| self.strangers.at[to].is_none()),
+            // An operator does not remove a group with wrong roles, or one whose record lists pending full copies.
+            Operation::Replace
+            | Operation::ReplaceByNone
+            | Operation::ReplaceByAddress
+            | Operation::ReplaceByNames => {
+                self.is_healthy()
+                    && !self.owes_copies()
+                    && !self.has_script
+                    && !self.has_server_started_by_name()
+            }
+            Operation::Forget(server) => self.may_be_forgotten(server),
+            Operation::AddByName(_) => self.is_healthy() && !self.has_script,
+            // If the name resolved to another server, it would belong to another group.
+            Operation::AddByRole => self.is_healthy() && !self.can_move_name(self.recorded()),
+            Operation::FollowByName(server) => {
+                server != self.recorded() && !self.servers[server].is_ledisdb()
+            }
+            // While the group is removed, such a request would add it under another name.
+            Operation::Idle(_) => self.committed_entry().is_some(),
+            Operation::Switchover { .. }
+            | Operation::Pause { .. }
+            | Operation::Resume
+            | Operation::PauseAll
+            | Operation::ResumeAll
+            | Operation::Rule { .. }
+            | Operation::AskFollower
+            | Operation::PromoteByHand(_)
+            | Operation::FollowByHand { .. } => true,
+        }
     }
 
     /// A request that changes nothing.

@@ -84,7 +84,7 @@ impl World {
             forgotten: vec![false; SERVERS],
             requests: 1,
             agenda: Agenda::new(),
-            group: group.clone(),
+            group,
             servers,
             strangers: Strangers::draw(seed, flavor, options.draw),
             role_name: RoleName::draw(seed, options.draw && !has_names),
@@ -111,25 +111,34 @@ impl World {
             round: 0,
             addrs,
         };
+        world.start_timers_and_nodes();
+        world.register(seed, options);
+        world
+    }
+
+    fn start_timers_and_nodes(&mut self) {
         for server in 0..SERVERS {
-            world.schedule_cron(server);
+            self.schedule_cron(server);
         }
-        world.schedule_after(Duration::from_millis(1), WorldEvent::Write);
-        for node in 0..count {
-            world.restore_record(node);
+        self.schedule_after(Duration::from_millis(1), WorldEvent::Write);
+        for node in 0..self.nodes.len() {
+            self.restore_record(node);
         }
-        world.heartbeat();
+        self.heartbeat();
+    }
+
+    /// Asks the leader to guard the group.
+    fn register(&mut self, seed: u64, options: &Options) {
         // A replica that was added later is often not listed.
         let unlisted = usize::from(options.role_name && seed.is_multiple_of(2));
         let listed =
-            world.addrs[1 + unlisted..].iter().filter(|_| options.names == Some(Naming::Listed));
+            self.addrs[1 + unlisted..].iter().filter(|_| options.names == Some(Naming::Listed));
         let spec = GroupSpec {
-            name: Some(group),
-            master: if options.role_name { role_name() } else { world.addrs[0].clone() },
+            name: Some(self.group.clone()),
+            master: if options.role_name { role_name() } else { self.addrs[0].clone() },
             replicas: listed.cloned().collect(),
         };
-        world.tell_leader(Event::Request { id: 1, request: Request::Add(vec![spec]) });
-        world
+        self.tell_leader(Event::Request { id: 1, request: Request::Add(vec![spec]) });
     }
 }
 
