@@ -2,14 +2,28 @@
 
 use crate::common;
 
+use std::path::Path;
+
 use common::daemon::Launch;
-use common::netns::Network;
-use common::scenario::{failovers, wait_until_guarded};
+use common::netns::{Host, Network};
+use common::scenario::{failovers, wait_for_failover, wait_until_guarded};
 use common::{Cluster, Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
 const PORT: u16 = 6379;
 const NAME: &str = "db:6379";
 const KEYS: usize = 200;
+
+/// Starts a node that guards the group of [`NAME`], and keeps its record in `dir`.
+fn start_node(host: &Host, dir: &Path) -> Daemon {
+    let args = [
+        &*format!("-masters={NAME}"),
+        &format!("-raft_data_dir={}", dir.display()),
+        &format!("-addr={}:0", host.ip()),
+        "-raft_addr=127.0.0.1:12000",
+        "-check_interval=100",
+    ];
+    Daemon::try_start(&Launch { host: Some(host), ..Launch::of(&args) }).expect("it starts")
+}
 
 /// Moves the name three times, each time in a new registration. The other server has `keys` keys.
 fn master_stays(keys: usize, is_node_running: bool) {
@@ -21,18 +35,8 @@ fn master_stays(keys: usize, is_node_running: bool) {
     master.fill(KEYS);
     for round in ["1", "2", "3"] {
         let dir = common::temporary_dir();
-        let start_node = || {
-            let args = [
-                &*format!("-masters={NAME}"),
-                &format!("-raft_data_dir={}", dir.path().display()),
-                &format!("-addr={}:0", here.ip()),
-                "-raft_addr=127.0.0.1:12000",
-                "-check_interval=100",
-            ];
-            Daemon::try_start(&Launch { host: Some(here), ..Launch::of(&args) }).expect("it starts")
-        };
         here.let_name_mean("db", first);
-        let mut node = start_node();
+        let mut node = start_node(here, dir.path());
         wait_until_guarded(&node, NAME, &[replica.addr()]);
         if !is_node_running {
             node.stop();
@@ -41,7 +45,7 @@ fn master_stays(keys: usize, is_node_running: bool) {
         other.fill(keys);
         here.let_name_mean("db", third);
         if !is_node_running {
-            node = start_node();
+            node = start_node(here, dir.path());
         }
 
         node.wait_for_master(&master.addr(), PATIENCE);
@@ -69,6 +73,38 @@ fn a_master_stays_when_its_name_is_moved_to_a_server_with_other_data() {
 #[test]
 fn a_master_stays_when_its_name_is_moved_while_no_node_runs() {
     master_stays(0, false);
+}
+
+/// The old host has lost its power, so the replica's link still seems to be up when the master starts empty on another host.
+#[test]
+fn a_replica_is_promoted_when_the_former_address_does_not_answer() {
+    for _ in 0..3 {
+        let Some(network) = Network::start(4) else { return };
+        let [here, first, second, third] = [0, 1, 2, 3].map(|at| network.host(at));
+        let on = |host| Options::new().on(host).at(PORT);
+        here.let_name_mean("db", first);
+        let group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
+        let replica = &group.replicas[0];
+        group.master.fill(KEYS);
+        let keys = group.master.cmd(&["DBSIZE"]);
+        wait_until("the replica has the keys", PATIENCE, || {
+            (replica.cmd(&["DBSIZE"]) == keys).then_some(())
+        });
+        let dir = common::temporary_dir();
+        let node = start_node(here, dir.path());
+        wait_until_guarded(&node, NAME, &[replica.addr()]);
+        let restarted = Server::start(ServerKind::Redis, &on(third));
+
+        network.unplug(first);
+        here.let_name_mean("db", third);
+
+        let entry = wait_for_failover(&node, NAME);
+        assert_eq!(entry["new_master"], replica.addr(), "{entry:#}");
+        restarted.wait_for_link(replica);
+        assert_eq!(restarted.cmd(&["DBSIZE"]), keys);
+        let view = node.wait_until_healthy(NAME, &[NAME.to_owned(), replica.addr()]);
+        assert_eq!(view["instances"].as_array().map(Vec::len), Some(2), "{view}");
+    }
 }
 
 #[test]
