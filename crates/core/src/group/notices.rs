@@ -57,11 +57,7 @@ pub(super) fn of_commit(
     before: &GroupEntry,
     history: Option<&HistoryEntry>,
 ) -> Vec<NoticeText> {
-    let mut notices = Vec::new();
-    for addr in see.record.instances.keys().filter(|addr| !before.instances.contains_key(addr)) {
-        let sentence = format!("{addr} belongs to the group and is monitored from now on");
-        notices.push((What::InstanceFound { addr: addr.clone() }, sentence));
-    }
+    let mut notices = of_instances(&see.record, before);
     if let Some(saga) = &see.record.saga {
         notices.extend(of_abandoned(before, saga));
         // The old master can get its role back under an epoch of its own.
@@ -72,6 +68,32 @@ pub(super) fn of_commit(
     notices.extend(of_master(see, before, history));
     notices.extend(history.and_then(of_end));
     notices.extend(of_status(see, &before.status));
+    notices
+}
+
+/// Instances that joined the group. An address at which the master is only searched for is not one of them.
+fn of_instances(entry: &GroupEntry, before: &GroupEntry) -> Vec<NoticeText> {
+    let warning = |addr: &Addr, sentence| (What::Warned { addr: Some(addr.clone()) }, sentence);
+    let mut notices = Vec::new();
+    for addr in entry.instances.keys().filter(|addr| !before.instances.contains_key(addr)) {
+        notices.push(if entry.searched_address() == Some(addr) {
+            let name = &entry.master;
+            let sentence = format!(
+                "{name} leads to another server now; checking whether the master still runs at {addr}"
+            );
+            warning(addr, sentence)
+        } else {
+            let sentence = format!("{addr} belongs to the group and is monitored from now on");
+            (What::InstanceFound { addr: addr.clone() }, sentence)
+        });
+    }
+    if let Some(addr) = before.searched_address().filter(|addr| entry.instance_of(addr).is_none()) {
+        let sentence = format!(
+            "the master was not found at its former address {addr}, which is no longer monitored; if that host is only cut \
+             off, stop the server there, or it stays a second master"
+        );
+        notices.push(warning(addr, sentence));
+    }
     notices
 }
 

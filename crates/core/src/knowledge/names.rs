@@ -13,7 +13,7 @@ use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode};
 use crate::instance::Facts;
 use crate::limits::NAME_OUTDATED_MAX;
-use crate::record::GroupEntry;
+use crate::record::{GroupEntry, Known};
 use crate::watch::Watch;
 
 mod join;
@@ -216,6 +216,13 @@ impl Knowledge {
 impl GroupEntry {
     pub(super) fn has_been_master(&self, addr: &Addr) -> bool {
         *addr == self.master || self.instances.get(addr).is_some_and(|known| known.was_master)
+    }
+
+    /// The former address of the master's name, while the leader checks whether the master still runs there.
+    pub(crate) fn searched_address(&self) -> Option<&Addr> {
+        // Any other instance that has a name of the master has been the master, and so is attached.
+        let is_searched = |known: &Known| !known.attached && known.names.contains(&self.master);
+        self.instances.iter().find(|(_, known)| is_searched(known)).map(|(addr, _)| addr)
     }
 
     fn is_listed_name(&self, addr: &Addr) -> bool {

@@ -10,6 +10,7 @@ pub(crate) use failover_core::event::{Answer, Event, GroupSpec, Health, Probed, 
 pub(crate) use failover_core::fleet::{Fleet, Policies};
 pub(crate) use failover_core::instance::{Facts, Flavor, Link, Memory, ReplicationId, Role};
 pub(crate) use failover_core::node::{GroupName, Leadership, NodeId, Token};
+pub(crate) use failover_core::notice::{Notice, What};
 pub(crate) use failover_core::policy::{
     FIRST_LOOK_PATIENCE, FIRST_LOOKS_MAX, LOST_LOOKS_PER_SECOND_MAX, Room,
 };
@@ -37,6 +38,7 @@ pub(crate) struct Desk {
     /// The result of probing an address at which no server runs.
     pub(crate) without_server: Probed,
     pub(crate) answers: Vec<Answer>,
+    pub(crate) notices: Vec<Notice>,
     /// The servers that the core sent a command, if the test expects any.
     pub(crate) commanded: Option<Vec<u16>>,
     /// A master at which other servers may be pointed although the test expects no other command.
@@ -98,6 +100,7 @@ impl Desk {
             logins: BTreeMap::new(),
             without_server: Probed::Refused,
             answers: Vec::new(),
+            notices: Vec::new(),
             commanded: None,
             may_follow: None,
             repointed: BTreeSet::new(),
@@ -180,7 +183,8 @@ impl Desk {
                 Action::AskPeer { .. } | Action::Hint { .. } => {
                     assert!(self.has_silent_peers, "there is no other node");
                 }
-                Action::Tell { .. } | Action::Publish(_) | Action::Forget { .. } => {}
+                Action::Publish(notice) => self.notices.push(*notice),
+                Action::Tell { .. } | Action::Forget { .. } => {}
             }
         }
     }

@@ -190,6 +190,25 @@ fn a_master_that_is_not_found_at_its_former_address_has_restarted() {
 }
 
 #[test]
+fn the_former_address_is_announced_as_a_search_and_not_as_a_new_instance() {
+    for is_found in [true, false] {
+        let mut desk = name_at_empty_server("a");
+        desk.notices.clear();
+        if !is_found {
+            desk.without_server = Probed::Unreachable("no route to host".to_owned());
+            desk.servers.remove(&ip(1));
+            desk.commanded = Some(Vec::new());
+        }
+        desk.pass(1500);
+        let says = |words| desk.notices.iter().filter(|one| one.sentence.contains(words)).count();
+        let joined = What::InstanceFound { addr: ip(1) };
+        assert!(desk.notices.iter().all(|one| one.what != joined), "{:#?}", desk.notices);
+        assert_eq!(says("whether the master still runs at 10.0.0.1:1"), 1);
+        assert_eq!(says("it stays a second master"), usize::from(!is_found));
+    }
+}
+
+#[test]
 fn the_next_leader_finishes_the_search_for_the_master() {
     let mut desk = name_at_empty_server("a");
     desk.holds_proposals = true;

@@ -100,6 +100,10 @@ fn a_replica_is_promoted_when_the_former_address_does_not_answer() {
 
         let entry = wait_for_failover(&node, NAME);
         assert_eq!(entry["new_master"], replica.addr(), "{entry:#}");
+        node.wait_for_log(
+            &format!("not found at its former address {}", group.master.addr()),
+            PATIENCE,
+        );
         restarted.wait_for_link(replica);
         assert_eq!(restarted.cmd(&["DBSIZE"]), keys);
         let view = node.wait_until_healthy(NAME, &[NAME.to_owned(), replica.addr()]);

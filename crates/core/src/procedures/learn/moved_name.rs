@@ -44,13 +44,7 @@ impl MovedName {
     /// Continues a search, which another leader may have begun. Returns whether there is one.
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
         let (see, name) = (plan.see, &plan.see.record.master);
-        // Any other instance that has a name of the master has been the master, and so is attached.
-        let mut tried = see.record.instances.iter();
-        let Some((former, _)) =
-            tried.find(|(_, known)| !known.attached && known.names.contains(name))
-        else {
-            return false;
-        };
+        let Some(former) = see.record.searched_address() else { return false };
         let Some((watch, there)) = see.master().zip(see.watches.get(former)) else { return false };
         let since = there.watched_since().max(see.term.since());
         if !plan.read_all(since) {
