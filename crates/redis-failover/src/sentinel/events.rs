@@ -184,7 +184,7 @@ impl EventTranslator {
     ) {
         match what {
             What::GroupAdded | What::GroupRemoved => {}
-            What::MasterFound { master } => self.switch(name, known, master),
+            What::MasterFound { master } => self.switch(name, known, master, group),
             What::InstanceFound { addr } => self.add(name, known, addr),
             What::InstanceDown { addr } => self.set_down(name, known, addr, true),
             What::InstanceUp { addr } => self.set_down(name, known, addr, false),
@@ -200,7 +200,7 @@ impl EventTranslator {
             What::MasterChanged { new_master, .. } => {
                 self.emit("+promoted-slave", instance(name, known, new_master));
                 self.emit("+failover-state-reconf-slaves", master(name, &known.master));
-                self.switch(name, known, new_master);
+                self.switch(name, known, new_master, group);
             }
             What::Repointed { addr } => {
                 known.repointed.insert(addr.clone());
@@ -282,8 +282,14 @@ impl EventTranslator {
         self.emit("+failover-state-wait-promotion", candidate);
     }
 
-    /// The group has a new master. node-redis reads the group again only when a `+slave` follows.
-    fn switch(&mut self, name: &GroupName, known: &mut AnnouncedGroup, new: &Addr) {
+    /// The group has a new master. The other servers are announced again as its replicas.
+    fn switch(
+        &mut self,
+        name: &GroupName,
+        known: &mut AnnouncedGroup,
+        new: &Addr,
+        group: Option<&GroupView>,
+    ) {
         if known.master == *new {
             return;
         }
@@ -291,6 +297,12 @@ impl EventTranslator {
         known.is_objectively_down = false;
         known.others.remove(new);
         known.others.insert(old.clone());
+        // An address that has left the group may lead to another server.
+        known.others.retain(|addr| group.is_none_or(|group| group.has_instance(addr)));
+        if known.others.is_empty() {
+            // node-redis reads the group again only when a `+slave` follows.
+            known.others.insert(old.clone());
+        }
         let text = format!("{name} {} {} {} {}", old.host(), old.port(), new.host(), new.port());
         self.emit("+switch-master", text);
         for addr in &known.others {
@@ -364,7 +376,7 @@ impl EventTranslator {
     fn compare(&mut self, group: &GroupView) {
         let name = &group.name;
         let Some(mut known) = self.groups.remove(name) else { return };
-        self.switch(name, &mut known, &group.master);
+        self.switch(name, &mut known, &group.master, Some(group));
         for one in &group.instances {
             self.add(name, &mut known, &one.addr);
             self.set_down(name, &mut known, &one.addr, one.state == State::Down);

@@ -41,7 +41,8 @@ fn instance(at: &str, role: &'static str, state: State, how: How) -> InstanceVie
     }
 }
 
-fn group(name: &str, state: State, how: How) -> GroupView {
+/// A group with the master 10.0.0.1:6379 in this state, and the replica 10.0.0.2:6379.
+pub(super) fn group(name: &str, state: State, how: How) -> GroupView {
     let master = instance("10.0.0.1:6379", "master", state, how);
     GroupView {
         name: GroupName::new(name).expect("a name"),

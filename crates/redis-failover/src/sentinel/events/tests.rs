@@ -1,4 +1,7 @@
+use failover_core::view::How;
+
 use super::*;
+use crate::sentinel::tests::group;
 
 fn addr(text: &str) -> Addr {
     text.parse().expect("an address")
@@ -86,4 +89,36 @@ fn a_dead_master_without_a_candidate_is_objectively_down_until_it_returns() {
     ]);
     let channels = ["+sdown", "+odown", "-failover-abort-no-good-slave", "-sdown", "-odown"];
     assert_eq!(said, channels.map(|channel| format!("{channel} master cache 10.0.0.1 1")));
+}
+
+/// The messages when the master `db:6379` is found at its IP address, and subscribers know these other servers.
+fn told_of_found_master(others: &[&str], view: &GroupView) -> Vec<String> {
+    let mut translator = EventTranslator::default();
+    let mut known = AnnouncedGroup::new(addr("db:6379"));
+    known.others = others.iter().copied().map(addr).collect();
+    translator.groups.insert(view.name.clone(), known);
+    let found = What::MasterFound { master: view.master.clone() };
+    translator.translate(&view.name, &found, Some(view), None);
+    translator.pending.iter().map(|event| format!("{} {}", event.channel, event.text)).collect()
+}
+
+#[test]
+fn addresses_that_left_the_group_are_not_announced_as_replicas_of_a_new_master() {
+    let view = group("cache", State::Up, How::Replied);
+    assert_eq!(
+        told_of_found_master(&["10.0.0.2:6379", "10.0.0.9:6379"], &view),
+        [
+            "+switch-master cache db 6379 10.0.0.1 6379",
+            "+slave slave 10.0.0.2:6379 10.0.0.2 6379 @ cache 10.0.0.1 6379",
+        ]
+    );
+}
+
+/// node-redis reads the group again only then.
+#[test]
+fn a_new_master_without_replicas_is_still_followed_by_a_replica_event() {
+    let mut view = group("cache", State::Up, How::Replied);
+    view.instances.truncate(1);
+    let said = told_of_found_master(&[], &view);
+    assert_eq!(said[1..], ["+slave slave db:6379 db 6379 @ cache 10.0.0.1 6379"]);
 }
