@@ -104,6 +104,11 @@ impl Reign {
         self.restarted.as_ref()
     }
 
+    /// Whether it restarted, and the instances are still being asked how much data they have.
+    pub(crate) fn is_being_checked(&self) -> bool {
+        matches!(self.restarted, Some(Restarted::Asking { .. }))
+    }
+
     /// Whether it restarted without its data, and an instance that can be promoted has them.
     pub(crate) fn is_emptied(&self) -> bool {
         self.restarted == Some(Restarted::Emptied)

@@ -303,6 +303,29 @@ fn it_is_not_demoted_if_it_has_changed_since_the_decision() {
 }
 
 #[test]
+fn its_demotion_waits_for_the_verdict_if_the_recorded_master_has_restarted_since_the_decision() {
+    for has_kept_data in [true, false] {
+        let mut desk = after_a_failover();
+        desk.slow = true;
+        report(&mut desk, MASTER, |_| {});
+        desk.pass(10);
+        let (id, changes) = desk.proposed.pop().expect("a decision");
+        (desk.restarted, desk.wiped) = (Some(REPLICA), (!has_kept_data).then_some(REPLICA));
+        desk.handle(Event::Ended { addr: addr(REPLICA) });
+        desk.pass(2);
+        desk.slow = false;
+        desk.handle(Event::Committed { id: Some(id), changes });
+        let outcome = |desk: &Desk| {
+            let is_failure = |notice: &Notice| matches!(notice.what, What::RepairFailed { .. });
+            (!desk.commands.is_empty(), desk.notices.iter().any(is_failure))
+        };
+        assert_eq!(outcome(&desk), (false, false), "{:#?}", desk.notices.last());
+        desk.pass(250);
+        assert_eq!(outcome(&desk), (has_kept_data, !has_kept_data), "{:#?}", desk.notices.last());
+    }
+}
+
+#[test]
 fn a_rescue_asks_again_if_a_report_without_a_key_count_follows_its_decision() {
     let mut desk = Desk::new();
     desk.servers.extend([(REPLICA, Server::Unreachable), (OTHER, Server::Unreachable)]);

@@ -8,7 +8,6 @@ use crate::knowledge::contest::Contest;
 use crate::knowledge::death::SeenDeath;
 use crate::knowledge::elect::{elect_successor, is_ahead};
 use crate::knowledge::identity::same_process;
-use crate::knowledge::reign::Restarted;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Kind, Outcome, Saga};
@@ -128,7 +127,7 @@ impl Failover {
         let Some(of) = facts.follows() else {
             // If it came back without its data, the failover goes on: to decide it again would take longer than its replicas
             // need to copy what is left.
-            if !matches!(see.reign.restarted(), Some(Restarted::Asking { .. })) {
+            if !see.reign.is_being_checked() {
                 self.undo(plan, &format!("{master} answers as master again"));
             }
             return;

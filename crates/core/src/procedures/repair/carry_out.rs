@@ -52,6 +52,10 @@ impl Repair {
                 None => Err("the command did not finish".to_owned()),
             };
         }
+        if *target != see.record.master && see.reign.is_being_checked() {
+            // The verdict comes in a moment, and the master may have kept its data.
+            return Ok(Next::Wait);
+        }
         let replaced = || is_replaced(see, target).then(replaced);
         if let Some(why) =
             see.unsettled_restart().or_else(replaced).or_else(|| see.not_ours_because(target))
