@@ -84,8 +84,9 @@ impl Config {
             groups: _,
             policy: _,
             credentials: _,
-            // These are not settings.
+            // This value is made from `raft`.
             node: _,
+            // These are not settings.
             notes: _,
         } = new;
         let restart_only = [

@@ -13,7 +13,7 @@ use failover_core::instance::{Facts, Fence, Memory, MinReplicas, ReplicationId};
 use failover_core::node::GroupName;
 use failover_core::time::Time;
 
-use super::flavor::{CommandSet, ErrorKind, ServerError, min_replicas};
+use super::flavor::{CommandSet, ErrorKind, min_replicas};
 use super::info::{self, FenceStatus, Replication, ServerInfo};
 use super::key_count::KeyCount;
 use super::mark_state::MarkState;
@@ -206,8 +206,8 @@ impl Dialogue {
         }
         match expect {
             ExpectedReply::Login => {
-                if let Frame::Error(text) = &frame {
-                    self.login_error = Some(ServerError::new(text).sentence().to_owned());
+                if let Some(error) = frame.refusal() {
+                    self.login_error = Some(error.sentence().to_owned());
                 }
             }
             ExpectedReply::Name => {}
@@ -262,8 +262,7 @@ impl Dialogue {
 
     /// Fails for an error that the server sends before it reads anything, which is not the reply to a question.
     fn check_not_rejected(&self, frame: &Frame) -> Result<(), Broken> {
-        let Frame::Error(text) = frame else { return Ok(()) };
-        let error = ServerError::new(text);
+        let Some(error) = frame.refusal() else { return Ok(()) };
         if error.kind() == ErrorKind::TooManyClients || error.sentence().starts_with("DENIED") {
             let health = error.health(self.login_error.as_deref()).map_err(Broken::Garbage)?;
             return Err(Broken::Rejected(health));
@@ -272,8 +271,7 @@ impl Dialogue {
     }
 
     fn warn_if_rewrite_refused(&self, reply: &Frame) {
-        if let (Frame::Error(text), Some((group, addr))) = (reply, &self.instance) {
-            let sentence = ServerError::new(text);
+        if let (Some(sentence), Some((group, addr))) = (reply.refusal(), &self.instance) {
             tracing::warn!(
                 %group,
                 "{addr}: CONFIG REWRITE was refused: {sentence}; it forgets its new role when it restarts; start it with a \
@@ -326,10 +324,9 @@ impl Dialogue {
             .unwrap_or_else(|| Err("it skipped an answer".to_owned()))
             .map_err(Broken::Garbage)?;
         let socket = self.resolved_addr.clone();
-        if let Frame::Error(text) = frame {
+        if let Some(refusal) = frame.refusal() {
             // A server that is busy or refuses the login also reports it here. One that only refuses this command is
             // treated like a refused login.
-            let refusal = ServerError::new(text);
             let health = match (health, refusal.health(self.login_error.as_deref())) {
                 (Health::Fine, Ok(health)) => health,
                 (Health::Fine, Err(sentence)) => Health::Auth(sentence),

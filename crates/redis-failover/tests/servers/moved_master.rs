@@ -87,9 +87,7 @@ fn a_replica_is_promoted_when_the_former_address_does_not_answer() {
         let replica = &group.replicas[0];
         group.master.fill(KEYS);
         let keys = group.master.cmd(&["DBSIZE"]);
-        wait_until("the replica has the keys", PATIENCE, || {
-            (replica.cmd(&["DBSIZE"]) == keys).then_some(())
-        });
+        group.wait_in_step();
         let dir = common::temporary_dir();
         let node = start_node(here, dir.path());
         wait_until_guarded(&node, NAME, &[replica.addr()]);

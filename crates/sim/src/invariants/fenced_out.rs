@@ -132,7 +132,7 @@ impl FencedOut {
         let waits = master.waits_for_replicas()
             && master.is_serving()
             && truth.servers.iter().enumerate().all(gone)
-            && truth.reachability.reached_by_all_for(recorded, truth.now).is_some()
+            && truth.is_reached_by_all(recorded)
             && !truth.changed_by_hand[recorded]
             && !truth.may_be_held(recorded)
             && truth.entry.is_some_and(|entry| entry.status == Status::Active);

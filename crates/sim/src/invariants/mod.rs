@@ -160,6 +160,11 @@ impl Truth<'_> {
         self.reachability.lost_for(server, self.now) > self.reachability.dead_after
     }
 
+    /// Whether all nodes reach a server at the moment.
+    pub(crate) fn is_reached_by_all(&self, server: usize) -> bool {
+        self.reachability.reached_by_all_for(server, self.now).is_some()
+    }
+
     pub(crate) fn index(&self, addr: &Addr) -> Option<usize> {
         self.addrs
             .iter()

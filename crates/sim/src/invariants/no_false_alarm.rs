@@ -54,9 +54,7 @@ impl NoFalseAlarm {
         }
         let Observation::Vetted { node, candidate } = seen else { return Ok(()) };
         // The server with more data may be wiped between its last probe and the election.
-        let sees = truth
-            .index(candidate)
-            .is_some_and(|index| truth.reachability.reached_by_all_for(index, truth.now).is_some());
+        let sees = truth.index(candidate).is_some_and(|index| truth.is_reached_by_all(index));
         let news = if sees { OWN_VIEW_AGE_MAX } else { PEER_VIEW_AGE_MAX };
         if self.emptied_at.is_some_and(|at| truth.now.since(at) < news) {
             return Ok(());

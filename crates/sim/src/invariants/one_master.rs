@@ -76,7 +76,7 @@ impl OneMaster {
         self.note_substitutes(truth, recorded);
         let is_doubted = self.note_doubts(truth, recorded);
         let may_demote = serves(truth, recorded)
-            && is_reached(truth, recorded)
+            && truth.is_reached_by_all(recorded)
             && !is_doubted
             && entry.status == Status::Active;
         for index in 0..truth.servers.len() {
@@ -138,7 +138,8 @@ impl OneMaster {
             .last_master
             .replace((recorded, life))
             .is_some_and(|(of, was)| of == recorded && was != life);
-        let was_away = || has_restarted || !serves(truth, recorded) || !is_reached(truth, recorded);
+        let was_away =
+            || has_restarted || !serves(truth, recorded) || !truth.is_reached_by_all(recorded);
         for (index, server) in truth.servers.iter().enumerate() {
             let is_master = server.role() == ModelRole::Master;
             let has_kept_data = |life| life == server.life() || server.started_empty_at().is_none();
@@ -185,7 +186,7 @@ impl OneMaster {
         recorded: usize,
         index: usize,
     ) -> bool {
-        if index == recorded || !serves(truth, index) || !is_reached(truth, index) {
+        if index == recorded || !serves(truth, index) || !truth.is_reached_by_all(index) {
             return false;
         }
         let (server, known) = (&truth.servers[index], entry.instances.get(&truth.addrs[index]));
@@ -238,8 +239,4 @@ fn check_switchover(
 
 fn serves(truth: &Truth<'_>, index: usize) -> bool {
     truth.servers[index].takes_writes() && truth.servers[index].is_serving()
-}
-
-fn is_reached(truth: &Truth<'_>, index: usize) -> bool {
-    truth.reachability.reached_by_all_for(index, truth.now).is_some()
 }

@@ -9,13 +9,22 @@ fn addr(text: &str) -> Addr {
 
 /// The messages for these events, in a group with the master 10.0.0.1:1 and the replicas :2 and :3.
 fn told(happened: &[What]) -> Vec<String> {
+    told_in(("10.0.0.1:1", &["10.0.0.2:2", "10.0.0.3:3"]), None, happened)
+}
+
+/// The same, if subscribers know this master and these other servers, and the group is published as `view`.
+fn told_in(
+    (master, others): (&str, &[&str]),
+    view: Option<&GroupView>,
+    happened: &[What],
+) -> Vec<String> {
     let name = GroupName::new("cache").expect("a name");
     let mut teller = EventTranslator::default();
-    let mut known = AnnouncedGroup::new(addr("10.0.0.1:1"));
-    known.others = [addr("10.0.0.2:2"), addr("10.0.0.3:3")].into();
+    let mut known = AnnouncedGroup::new(addr(master));
+    known.others = others.iter().copied().map(addr).collect();
     teller.groups.insert(name.clone(), known);
     for what in happened {
-        teller.translate(&name, what, None, Some(&NodeId::new("n")));
+        teller.translate(&name, what, view, Some(&NodeId::new("n")));
     }
     teller.pending.into_iter().map(|event| format!("{} {}", event.channel, event.text)).collect()
 }
@@ -93,13 +102,7 @@ fn a_dead_master_without_a_candidate_is_objectively_down_until_it_returns() {
 
 /// The messages when the master `db:6379` is found at its IP address, and subscribers know these other servers.
 fn told_of_found_master(others: &[&str], view: &GroupView) -> Vec<String> {
-    let mut translator = EventTranslator::default();
-    let mut known = AnnouncedGroup::new(addr("db:6379"));
-    known.others = others.iter().copied().map(addr).collect();
-    translator.groups.insert(view.name.clone(), known);
-    let found = What::MasterFound { master: view.master.clone() };
-    translator.translate(&view.name, &found, Some(view), None);
-    translator.pending.iter().map(|event| format!("{} {}", event.channel, event.text)).collect()
+    told_in(("db:6379", others), Some(view), &[What::MasterFound { master: view.master.clone() }])
 }
 
 #[test]
