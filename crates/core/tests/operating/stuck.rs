@@ -111,6 +111,44 @@ fn the_only_candidate_is_also_awaited_when_the_master_died_long_before_the_decis
     assert_eq!((desk.view().status, desk.master()), (StatusView::Active, 2));
 }
 
+/// The master is dead, and the only candidate does not obey its promotion.
+fn with_a_stuck_candidate() -> Desk {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    desk.server(2).ignores_commands = true;
+    desk.kill(1);
+    desk.pass(3_000);
+    assert_eq!(desk.view().status, StatusView::FailingOver);
+    desk
+}
+
+#[test]
+fn the_only_candidate_is_not_awaited_when_the_master_is_back_with_its_data() {
+    let mut desk = with_a_stuck_candidate();
+    desk.server(1).mood = Mood::Serves;
+    desk.pass(100);
+    desk.commands.clear();
+    desk.pass(2_000);
+    assert_eq!((desk.view().status, desk.master()), (StatusView::Active, 1));
+    assert_eq!(desk.commands, []);
+    desk.server(2).ignores_commands = false;
+    desk.kill(1);
+    assert_eq!(desk.master(), 2, "the next failure is handled at once");
+}
+
+#[test]
+fn the_only_candidate_is_awaited_when_the_master_is_back_without_its_data() {
+    let mut desk = with_a_stuck_candidate();
+    desk.server(2).broken = true;
+    let master = desk.server(1);
+    (master.life, master.keys, master.offset, master.history) = (1, 0, 0, "restarted".to_owned());
+    desk.start(1);
+    assert_eq!(desk.view().status, StatusView::FailingOver);
+    desk.server(2).ignores_commands = false;
+    desk.pass(3_000);
+    assert_eq!((desk.master(), desk.servers[&2].keys), (2, 10));
+}
+
 #[test]
 fn the_write_gap_of_a_requested_failover_counts_from_the_death_of_the_master() {
     let mut desk = Desk::new();

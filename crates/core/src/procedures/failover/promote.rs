@@ -62,7 +62,9 @@ impl Failover {
             }
             return;
         };
-        let may_repeat = !is_in_flight(plan) && see.now < since + see.policy.promote_timeout;
+        let may_repeat = !is_in_flight(plan)
+            && see.now < since + see.policy.promote_timeout
+            && needs_successor(see, saga);
         // A candidate that stays a replica would otherwise be told as fast as it answers.
         let repeat_at = unknown_at.unwrap_or(since) + see.policy.resend_pause();
         match unknown_at.and_then(|at| plan.read_anywhere(target, at)) {
@@ -308,7 +310,15 @@ fn is_in_flight(orders: &Orders) -> bool {
 fn is_only_candidate(see: &See<'_>, saga: &Saga) -> bool {
     let rest =
         Contest { tried: &saga.attempts, left_out: &[&saga.target], ..see.contest_since_trouble() };
-    see.is_up(&saga.target) && elect(&rest).chosen.is_none() && see.has_time_left()
+    needs_successor(see, saga)
+        && see.is_up(&saga.target)
+        && elect(&rest).chosen.is_none()
+        && see.has_time_left()
+}
+
+/// Whether the recorded master still has to be replaced. If it is back with its data, a promotion would discard its new writes.
+fn needs_successor(see: &See<'_>, saga: &Saga) -> bool {
+    saga.forced || !master_serves(see) || see.unsettled_restart().is_some()
 }
 
 /// Whether the recorded master came back with its data while its candidates failed. Then no other instance is promoted, and
