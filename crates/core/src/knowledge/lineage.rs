@@ -14,6 +14,8 @@ use crate::watch::Watch;
 
 /// No server can restart and sync a replica within this time.
 const NOT_BACK_WITHIN: Duration = Duration::from_millis(50);
+/// How long a second of a server's clock may last by this node's clock.
+const SERVER_SECOND_MAX_MS: u64 = 1_100;
 
 /// The histories of the group's masters, newest first. The last report of the recorded master counts even before it is in
 /// the record: a restarted master is on a new history, and so is every replica that has followed it since.
@@ -142,8 +144,8 @@ fn was_fed(watch: &Watch, facts: &Facts) -> bool {
             Role::Replica { link: Link::Up { .. }, .. } => true,
             Role::Replica { link: Link::Down { since_secs: Some(secs) }, .. } => {
                 // It counts whole seconds.
-                let secs = Duration::from_secs(secs.saturating_add(1));
-                facts.asked_at - secs >= watch.follows_since()
+                let ms = secs.saturating_add(1).saturating_mul(SERVER_SECOND_MAX_MS);
+                facts.asked_at - Duration::from_millis(ms) >= watch.follows_since()
             }
             Role::Replica { link: Link::Down { since_secs: None } | Link::Syncing, .. }
             | Role::Master { .. } => false,

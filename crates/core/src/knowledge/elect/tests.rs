@@ -216,6 +216,8 @@ fn a_complete_copy_from_a_restarted_master_counts_as_its_newest_history() {
         (Link::Down { since_secs: Some(0) }, 10, 3),
         // When it was read, it had followed this master for nine seconds. The lost link was to its previous master.
         (Link::Down { since_secs: Some(9) }, 10, 2),
+        // The same, if its clock is a little slower than this node's.
+        (Link::Down { since_secs: Some(8) }, 10, 2),
     ] {
         let mut case = Case::new();
         case.entry.master_run_id = Some("before".into());
