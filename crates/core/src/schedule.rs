@@ -179,6 +179,11 @@ impl Schedule {
         seq <= self.last_stale
     }
 
+    /// Whether this is the last probe that used a new connection.
+    pub(crate) fn is_last_fresh(&self, seq: ProbeSeq) -> bool {
+        seq == self.last_fresh
+    }
+
     /// Takes the probe that is due, and says whether it needs a new connection.
     pub(crate) fn take_due(
         &mut self,

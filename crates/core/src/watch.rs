@@ -133,7 +133,11 @@ impl Watch {
                 let mut changed =
                     facts.as_mut().is_some_and(|facts| self.mark.take_from(now, facts));
                 let process = facts.as_ref().map(|facts| facts.run_id.clone());
+                let has_no_count = facts.as_ref().is_some_and(|facts| facts.keys.is_none());
                 changed |= self.replied(now, asked_at, health, facts, policy);
+                if has_no_count && !self.how.is_blocked() {
+                    self.note_no_count(now, seq);
+                }
                 if let Some(socket) = &socket {
                     self.resolution.answered(socket, before, self.same_process_since());
                 }

@@ -2,6 +2,7 @@
 //! of writes is used.
 
 use super::Watch;
+use crate::event::ProbeSeq;
 use crate::instance::Facts;
 use crate::time::Time;
 
@@ -22,6 +23,8 @@ pub(super) struct KeyCounts {
     outdated: bool,
     /// Since when a request for the count has been unanswered.
     asked: Option<Time>,
+    /// Whether the last answer that should have had a count had none.
+    gives_none: bool,
 }
 
 impl Watch {
@@ -72,6 +75,15 @@ impl Watch {
     pub fn ask_keys(&mut self, now: Time, since: Time) {
         self.keys.asked.get_or_insert(now);
         if !self.schedule.is_asked(since) && self.trouble.is_none() {
+            self.schedule.ask_keys(now, self.keys_counted_at());
+        }
+    }
+
+    /// The answer to a probe had no key count. On a new connection that means that the server gives none. Otherwise an open
+    /// request has not reached it, as during a hang, and is sent now: a decision does not ask again after its wait has ended.
+    pub(super) fn note_no_count(&mut self, now: Time, seq: ProbeSeq) {
+        self.keys.gives_none |= self.schedule.is_last_fresh(seq);
+        if self.keys.asked.is_some() && !self.keys.gives_none {
             self.schedule.ask_keys(now, self.keys_counted_at());
         }
     }
@@ -138,7 +150,7 @@ impl KeyCounts {
     fn note_count(&mut self, keys: u64, asked_at: Time) {
         self.last = Some((keys, asked_at));
         self.first.get_or_insert(keys);
-        (self.outdated, self.asked) = (false, None);
+        (self.outdated, self.asked, self.gives_none) = (false, None, false);
         self.most = self.most.max(keys);
     }
 }

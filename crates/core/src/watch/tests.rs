@@ -61,6 +61,28 @@ fn a_connection_that_is_accepted_and_closed_is_retried_at_once_only_once() {
     assert_eq!(pass(&mut watch, 11, 14).len(), 1, "one that ends every connection is not pressed");
 }
 
+#[test]
+fn a_count_that_was_asked_for_during_a_hang_is_read_afterwards_and_only_once() {
+    let counted = |ms, keys| reply(Facts { keys, ..master(at(ms)) });
+    for keys in [Some(500), None] {
+        let mut watch = Watch::new(at(0), &addr(1), &policy());
+        let (seq, _) = watch.due(at(0), &policy()).expect("a new instance is asked at once");
+        watch.probed(at(1), seq, counted(0, Some(3)), &policy());
+        let (on_old_connection, _) = pass(&mut watch, 1, 400)[0];
+        watch.ask_keys(at(400), at(400));
+        pass(&mut watch, 400, 2_000);
+        watch.probed(at(2_000), on_old_connection, counted(100, None), &policy());
+        let mut new_connections = 0;
+        for ms in 2_000..5_000 {
+            for (seq, fresh) in pass(&mut watch, ms, ms) {
+                new_connections += u32::from(fresh);
+                watch.probed(at(ms), seq, counted(ms, keys.filter(|_| fresh)), &policy());
+            }
+        }
+        assert_eq!((watch.keys_now(), new_connections), (keys.or(Some(3)), 1));
+    }
+}
+
 /// Answers the next probe after `wait` ms. Returns whether the instance was in doubt by then.
 fn answer_after(watch: &mut Watch, now: &mut u64, wait: u64) -> bool {
     let sent = (*now..).find_map(|ms| Some((ms, pass(watch, ms, ms).pop()?.0)));
