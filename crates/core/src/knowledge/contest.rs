@@ -53,7 +53,8 @@ impl See<'_> {
 
     /// The election if the master died when its present trouble began, or now if it has none.
     pub(crate) fn contest_since_trouble(&self) -> Contest<'_> {
-        self.contest(self.master().and_then(Watch::lost_since))
+        // An isolated master is dead although it answers here.
+        self.contest(self.master().and_then(Watch::lost_since).or(self.reign.isolated_since()))
     }
 
     /// The election for a master that this node sees dead. Any other master is assumed to die now, even if it is in trouble.

@@ -73,6 +73,22 @@ fn after_a_slow_commit_both_other_nodes_are_asked_again() {
 }
 
 #[test]
+fn a_failover_that_was_delayed_still_finds_the_replicas_eligible() {
+    let mut desk = cut_replicas(Desk::new(), down());
+    desk.slow = true;
+    vote(&mut desk, [LOST; 2]);
+    let (id, _) = desk.proposed.remove(0);
+    desk.slow = false;
+    desk.pass(40_000);
+    let link = Link::Down { since_secs: Some(45) };
+    desk.servers.extend([REPLICA, OTHER].map(|port| (port, replica(link.clone()))));
+    desk.pass(2_000);
+    desk.handle(Event::NotCommitted { id, why: "the quorum is lost".to_owned() });
+    vote(&mut desk, [LOST; 2]);
+    assert_eq!((desk.promotions(), desk.diagnosis()), (vec![REPLICA], "MasterUnreachable"));
+}
+
+#[test]
 fn the_same_failover_goes_on_with_the_next_candidate() {
     let mut desk = cut_replicas(Desk::new(), down());
     vote(&mut desk, [LOST; 2]);
