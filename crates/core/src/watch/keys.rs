@@ -79,11 +79,11 @@ impl Watch {
         }
     }
 
-    /// The answer to a probe had no key count. On a new connection that means that the server gives none. Otherwise an open
-    /// request has not reached it, as during a hang, and is sent now: a decision does not ask again after its wait has ended.
+    /// The answer to a probe had no key count. On a new connection that means that the server gives none. Otherwise a count
+    /// that is still needed is requested again: the first request was lost in a hang, or overtaken by another probe.
     pub(super) fn note_no_count(&mut self, now: Time, seq: ProbeSeq) {
         self.keys.gives_none |= self.schedule.is_last_fresh(seq);
-        if self.keys.asked.is_some() && !self.keys.gives_none {
+        if (self.keys.asked.is_some() || self.keys.outdated) && !self.keys.gives_none {
             self.schedule.ask_keys(now, self.keys_counted_at());
         }
     }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::instance::{Fence, Link, Memory, MinReplicas};
 use crate::limits::DENSE_INSTANCES_MAX;
-use crate::sample::{addr, at, master, replica, reply};
+use crate::sample::{addr, at, id, master, replica, reply};
 use crate::schedule::UNANSWERED_MAX;
 
 fn policy() -> Policy {
@@ -81,6 +81,24 @@ fn a_count_that_was_asked_for_during_a_hang_is_read_afterwards_and_only_once() {
         }
         assert_eq!((watch.keys_now(), new_connections), (keys.or(Some(3)), 1));
     }
+}
+
+#[test]
+fn the_keys_of_a_new_copy_are_counted_although_another_probe_overtakes_the_first_attempt() {
+    let mut watch = heard();
+    let linked = |ms, history, keys| Facts {
+        replication_id: Some(id(history)),
+        keys,
+        ..replica(at(ms), &addr(2), Link::Up { last_io_secs: 0 })
+    };
+    watch.read(at(10), linked(10, "old", Some(3)));
+    watch.read(at(20), linked(20, "new", None));
+    assert!(watch.due(at(20), &policy()).is_some_and(|(_, fresh)| fresh));
+    watch.ask(at(21), at(21));
+    let (seq, fresh) = watch.due(at(21), &policy()).expect("it was asked");
+    assert!(!fresh);
+    watch.probed(at(22), seq, reply(linked(21, "new", None)), &policy());
+    assert!(pass(&mut watch, 22, 100).first().is_some_and(|(_, fresh)| *fresh));
 }
 
 /// Answers the next probe after `wait` ms. Returns whether the instance was in doubt by then.
@@ -255,9 +273,9 @@ fn loading_after_a_restart_is_distinguished_from_loading_at_the_first_probe() {
 
 #[test]
 fn keys_are_counted_again_when_other_data_took_their_place() {
-    let read = |watch: &mut Watch, ms, id: &str, second, keys| {
+    let read = |watch: &mut Watch, ms, history: &str, second, keys| {
         let facts = Facts {
-            replication_id: Some(crate::sample::id(id)),
+            replication_id: Some(id(history)),
             second_replication_id: second,
             second_offset: None,
             keys,
@@ -270,7 +288,7 @@ fn keys_are_counted_again_when_other_data_took_their_place() {
     assert!(watch.due(at(0), &policy()).is_some());
     assert_eq!(read(&mut watch, 1, "one", None, Some(7)), None);
     assert_eq!(read(&mut watch, 2, "one", None, None), None);
-    let went_on = read(&mut watch, 3, "two", Some(crate::sample::id("one")), None);
+    let went_on = read(&mut watch, 3, "two", Some(id("one")), None);
     assert_eq!(went_on, None, "it has what it had");
     let copied = read(&mut watch, 4, "three", None, None);
     assert!(copied.is_some_and(|(_, fresh)| fresh), "{copied:?}");
@@ -285,8 +303,8 @@ fn a_master_that_starts_a_new_history_by_itself_keeps_its_key_count() {
         let mut watch = Watch::new(at(0), &addr(1), &policy());
         watch.read(at(1), Facts { keys: Some(7), ..master(at(1)) });
         let began = Facts {
-            replication_id: Some(crate::sample::id("for its replica")),
-            second_replication_id: second.map(crate::sample::id),
+            replication_id: Some(id("for its replica")),
+            second_replication_id: second.map(id),
             ..master(at(2))
         };
         watch.read(at(2), began);
@@ -296,8 +314,8 @@ fn a_master_that_starts_a_new_history_by_itself_keeps_its_key_count() {
 
 #[test]
 fn a_copy_that_was_over_between_two_readings_is_noticed() {
-    let facts = |ms, id: &str, link| Facts {
-        replication_id: Some(crate::sample::id(id)),
+    let facts = |ms, history: &str, link| Facts {
+        replication_id: Some(id(history)),
         second_replication_id: None,
         run_id: Some("replica".into()),
         ..replica(at(ms), &addr(9), link)
@@ -307,10 +325,10 @@ fn a_copy_that_was_over_between_two_readings_is_noticed() {
     watch.read(at(1), facts(1, "old", Link::Down { since_secs: Some(0) }));
     watch.read(at(2), facts(2, "old", Link::Syncing));
     assert!(watch.copied().is_none(), "it is still on its way");
-    for (ms, id, was_seen) in [(3, "seen coming", true), (4, "over in no time", false)] {
-        watch.read(at(ms), facts(ms, id, up()));
+    for (ms, history, was_seen) in [(3, "seen coming", true), (4, "over in no time", false)] {
+        watch.read(at(ms), facts(ms, history, up()));
         let copied = watch.copied().expect("it is of the same master and other data");
-        let expected = (&addr(9), &crate::sample::id(id), was_seen, at(ms));
+        let expected = (&addr(9), &id(history), was_seen, at(ms));
         assert_eq!((&copied.of, &copied.id, copied.was_seen, copied.at), expected);
     }
     let restarted = Facts { run_id: Some("another".into()), ..facts(5, "third", up()) };
@@ -519,7 +537,7 @@ fn the_key_count_in_an_overtaken_answer_is_kept_if_it_is_of_the_same_data() {
     };
     assert_eq!(count_after(|_| ()), Some(7));
     assert_eq!(count_after(|late| late.run_id = Some("earlier".into())), None);
-    assert_eq!(count_after(|late| late.replication_id = Some(crate::sample::id("earlier"))), None);
+    assert_eq!(count_after(|late| late.replication_id = Some(id("earlier"))), None);
 }
 
 #[test]
