@@ -17,7 +17,7 @@
 //! | what happens | next probe | function |
 //! |---|---|---|
 //! | a decision needs fresh facts | when it asks for them, unless a probe is on its way | [`Schedule::ask`] |
-//! | a decision needs a key count | on a new connection; after 50 ms if the last one brought none | [`Schedule::ask_keys`] |
+//! | a decision needs a key count | on a new connection, until one answers; after 50 ms if the last one brought none | [`Schedule::ask_keys`] |
 //! | the connection ends | at once, on a new connection | [`Schedule::connection_ended`] |
 //! | a probe has no answer within [`Schedule::reply_deadline`] | at once, on a new connection | [`Schedule::reconnect_now`] |
 //! | the new connection fails | after 1, 2, 4 … 25 ms; later once in `dead_interval` | [`Schedule::back_off`] |

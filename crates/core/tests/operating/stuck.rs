@@ -69,13 +69,21 @@ fn a_repair_fails_if_the_server_accepts_its_command_and_keeps_its_role() {
     }
 }
 
-#[test]
-fn the_only_candidate_is_awaited_until_the_failover_times_out() {
+/// The master is dead, and the only candidate does not obey its promotion.
+fn with_a_stuck_candidate() -> Desk {
     let mut desk = Desk::new();
     desk.kill(3);
     desk.server(2).ignores_commands = true;
     desk.kill(1);
-    desk.pass(50_000);
+    desk.pass(3_000);
+    assert_eq!(desk.view().status, StatusView::FailingOver);
+    desk
+}
+
+#[test]
+fn the_only_candidate_is_awaited_until_the_failover_times_out() {
+    let mut desk = with_a_stuck_candidate();
+    desk.pass(47_000);
     assert_eq!(desk.view().status, StatusView::FailingOver);
     assert!(desk.commands.len() < 6_000, "{} commands", desk.commands.len());
     desk.pass(20_000);
@@ -109,17 +117,6 @@ fn the_only_candidate_is_also_awaited_when_the_master_died_long_before_the_decis
     desk.server(2).ignores_commands = false;
     desk.pass(3_000);
     assert_eq!((desk.view().status, desk.master()), (StatusView::Active, 2));
-}
-
-/// The master is dead, and the only candidate does not obey its promotion.
-fn with_a_stuck_candidate() -> Desk {
-    let mut desk = Desk::new();
-    desk.kill(3);
-    desk.server(2).ignores_commands = true;
-    desk.kill(1);
-    desk.pass(3_000);
-    assert_eq!(desk.view().status, StatusView::FailingOver);
-    desk
 }
 
 #[test]
