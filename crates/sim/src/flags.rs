@@ -9,7 +9,7 @@ use failover_sim::{DriverMistake, Naming, Options, cores, scenario};
 pub(crate) const USAGE: &str = "\
 usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--cut-leader] [--names HOW]
                     [--role-name] [--flushdb] [--undated-dumps] [--mutation NAME] [--shrink]
-       failover-sim --seeds N [--from N] [--jobs N] [--digests], and the flags of --seed
+       failover-sim --seeds N [--from N] [--except N] [--jobs N] [--digests], and the flags of --seed
        failover-sim --scenario FILE [--shrink]
        failover-sim --journal FILE
        failover-sim --list
@@ -17,6 +17,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--c
   --seed N         run one seed and print its journal
   --seeds N        run N seeds, print the smallest one that fails
   --from N         the first of them (default 0)
+  --except N       leave out this one of them, which fails at a known limit; can be repeated
   --scenario FILE  do what the file says
   --journal FILE   go through what a real node wrote down (its journal_file) again
   --minutes M      virtual minutes with faults, per seed (default 10)
@@ -47,7 +48,7 @@ pub(crate) enum SimTask {
     Help,
     List,
     One { seed: u64 },
-    Many { from: u64, seeds: u64, jobs: usize },
+    Many { from: u64, seeds: u64, except: Vec<u64>, jobs: usize },
     Scenario(String),
     Journal(String),
 }
@@ -61,6 +62,7 @@ struct Flags {
     seed: Option<u64>,
     seeds: Option<u64>,
     from: u64,
+    except: Vec<u64>,
     jobs: Option<u64>,
     scenario: Option<String>,
     journal: Option<String>,
@@ -94,6 +96,7 @@ impl Flags {
             "--seed" => self.seed = Some(number(flag, &value()?)?),
             "--seeds" => self.seeds = Some(number(flag, &value()?)?),
             "--from" => self.from = number(flag, &value()?)?,
+            "--except" => self.except.push(number(flag, &value()?)?),
             "--jobs" => self.jobs = Some(number(flag, &value()?)?),
             "--scenario" => self.scenario = Some(value()?),
             "--journal" => self.journal = Some(value()?),
@@ -110,6 +113,9 @@ impl Flags {
             && (self.scenario.is_some() || self.journal.is_some())
         {
             return Err(format!("flags such as {flag} need --seed or --seeds"));
+        }
+        if !self.except.is_empty() && self.seeds.is_none() {
+            return Err("--except needs --seeds".to_owned());
         }
         if self.options.names == Some(Naming::Announced)
             && self.options.flavor == Some(Flavor::Ledisdb)
@@ -138,7 +144,7 @@ impl Flags {
                 if jobs == 0 || jobs > 1024 {
                     return Err("--jobs must be between 1 and 1024".to_owned());
                 }
-                Ok(SimTask::Many { from: self.from, seeds, jobs })
+                Ok(SimTask::Many { from: self.from, seeds, except: self.except.clone(), jobs })
             }
             (false, None, None, Some(path), None) => Ok(SimTask::Scenario(path.clone())),
             (false, None, None, None, Some(path)) => Ok(SimTask::Journal(path.clone())),
@@ -204,6 +210,7 @@ mod tests {
         for (line, why) in [
             ("--scenario a --mutation hasty", "need --seed or --seeds"),
             ("--journal a --late-commits", "need --seed or --seeds"),
+            ("--seed 1 --except 1", "--except needs --seeds"),
             ("--scenario a --journal b", "exactly one"),
             ("--seed 1 --mutation skip-commit --shrink", "mistake of the driver"),
         ] {

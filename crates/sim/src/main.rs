@@ -51,8 +51,8 @@ fn main() -> ExitCode {
             }
             report(&[outcome], &options, shrink, &mut say)
         }
-        SimTask::Many { from, seeds, jobs } => {
-            let (outcomes, kinds) = run_many(*from, *seeds, *jobs, &options);
+        SimTask::Many { from, seeds, except, jobs } => {
+            let (outcomes, kinds) = run_many(*from, *seeds, except, *jobs, &options);
             let mut digests: Vec<_> = outcomes
                 .iter()
                 .filter_map(|outcome| Some((outcome.seed, outcome.digest?)))
@@ -140,7 +140,13 @@ fn replay_journal(file: File, say: &mut impl FnMut(&str)) -> ExitCode {
 type Kinds = BTreeMap<&'static str, u64>;
 
 /// Runs many seeds. Starts no new ones after a failure.
-fn run_many(from: u64, seeds: u64, jobs: usize, options: &Options) -> (Vec<Outcome>, Kinds) {
+fn run_many(
+    from: u64,
+    seeds: u64,
+    except: &[u64],
+    jobs: usize,
+    options: &Options,
+) -> (Vec<Outcome>, Kinds) {
     let next = AtomicU64::new(0);
     let end = AtomicU64::new(seeds);
     let all = Mutex::new((Vec::new(), Kinds::new()));
@@ -152,7 +158,11 @@ fn run_many(from: u64, seeds: u64, jobs: usize, options: &Options) -> (Vec<Outco
                     if nth >= end.load(Ordering::Relaxed) {
                         return;
                     }
-                    let mut outcome = run(from.wrapping_add(nth), options);
+                    let seed = from.wrapping_add(nth);
+                    if except.contains(&seed) {
+                        continue;
+                    }
+                    let mut outcome = run(seed, options);
                     let deeds: Vec<_> = outcome.deeds.iter().map(|(_, deed)| deed.kind()).collect();
                     if outcome.violation.is_some() {
                         // Lower seeds still finish, so that the lowest failing seed is reported.
@@ -213,4 +223,18 @@ fn report(
         sum(|outcome| outcome.counts.faults)
     ));
     ExitCode::SUCCESS
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn only_the_named_seeds_are_left_out() {
+        let options = Options { faults_for: Duration::from_secs(1), ..Options::default() };
+        let (outcomes, _) = run_many(10, 4, &[1, 11], 1, &options);
+        assert_eq!(Vec::from_iter(outcomes.iter().map(|outcome| outcome.seed)), [10, 12, 13]);
+    }
 }
