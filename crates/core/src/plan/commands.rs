@@ -63,24 +63,30 @@ pub(crate) struct Sent {
     pub(crate) at: Time,
 }
 
-/// All commands of the group whose result is awaited.
+/// The commands of the group that are in flight.
 #[derive(Debug, Default)]
-pub(crate) struct Commands(BTreeMap<CommandId, Sent>);
+pub(crate) struct Commands {
+    awaited: BTreeMap<CommandId, Sent>,
+    /// The last order to follow that another node is sending to each instance, and when its result is due. It stays here when
+    /// its procedure stops.
+    relayed_follows: BTreeMap<Addr, (CommandId, Time)>,
+}
 
 impl Commands {
     /// When the pending command of a matching owner was sent.
     pub(crate) fn sent_at(&self, waits: impl Fn(Owner) -> bool) -> Option<Time> {
-        self.0.values().find(|sent| waits(sent.owner)).map(|sent| sent.at)
+        self.awaited.values().find(|sent| waits(sent.owner)).map(|sent| sent.at)
     }
 
     /// Removes and returns a command whose result has come.
     pub(crate) fn take(&mut self, id: CommandId) -> Option<Sent> {
-        self.0.remove(&id)
+        self.relayed_follows.retain(|_, (last, _)| *last != id);
+        self.awaited.remove(&id)
     }
 
     /// Forgets the pending commands of the matching owners.
     pub(crate) fn forget(&mut self, waits: impl Fn(Owner) -> bool) {
-        self.0.retain(|_, sent| !waits(sent.owner));
+        self.awaited.retain(|_, sent| !waits(sent.owner));
     }
 
     /// Another node leads, or this one under another token. A replica reconnects in either case.
@@ -93,8 +99,8 @@ impl Plan<'_> {
     /// Sends a command. The owner receives the result; of two commands to one instance, only that of the newer.
     pub(crate) fn command(&mut self, addr: &Addr, command: Command, owner: Owner) {
         let (id, see) = (self.command_untracked(addr, command), self.see);
-        self.commands.0.retain(|_, older| older.owner != owner || older.to != *addr);
-        self.commands.0.insert(id, Sent { to: addr.clone(), owner, at: see.now });
+        self.commands.awaited.retain(|_, older| older.owner != owner || older.to != *addr);
+        self.commands.awaited.insert(id, Sent { to: addr.clone(), owner, at: see.now });
         self.wake_at(see.now + see.policy.result_timeout());
     }
 
@@ -105,6 +111,10 @@ impl Plan<'_> {
         let within = if is_snapshot { SNAPSHOT_WITHIN } else { see.policy.command_timeout };
         let decided = see.record.target_process().filter(|_| see.record.target() == Some(addr));
         let (via, decided) = (see.reached_by(addr).cloned(), decided.cloned());
+        if via.is_some() && matches!(command, Command::Follow { .. }) {
+            let due = see.now + see.policy.result_timeout();
+            self.commands.relayed_follows.insert(addr.clone(), (id, due));
+        }
         // The process may have been replaced since this node last reached the address.
         let run_id = match via {
             Some(_) => decided.or_else(|| see.run_id_here(addr)),
@@ -126,13 +136,22 @@ impl Plan<'_> {
 
     /// Removes and returns the command of a matching owner if its result should have come by now. Else waits for that moment.
     pub(crate) fn take_overdue(&mut self, waits: impl Fn(Owner) -> bool) -> Option<Sent> {
-        let (id, sent) = self.commands.0.iter().find(|(_, sent)| waits(sent.owner))?;
+        let (id, sent) = self.commands.awaited.iter().find(|(_, sent)| waits(sent.owner))?;
         let (id, due) = (*id, sent.at + self.see.policy.result_timeout());
         if self.see.now < due {
             self.wake_at(due);
             return None;
         }
         self.commands.take(id)
+    }
+
+    /// Whether another node may still tell an instance to follow; waits for the end of that. Only the commands that this node
+    /// sends itself arrive in order.
+    pub(crate) fn awaits_relayed_follow(&mut self, addr: &Addr) -> bool {
+        let due = self.commands.relayed_follows.get(addr).map(|(_, due)| *due);
+        let Some(due) = due.filter(|due| self.see.now < *due) else { return false };
+        self.wake_at(due);
+        true
     }
 
     /// This node did not send a command, and either will not lead any more in a moment or can send it again.

@@ -396,3 +396,41 @@ fn a_server_that_the_leader_reaches_is_not_promoted_under_an_address_that_it_doe
     pass_with_reports(&mut desk, 50, &twin);
     assert_eq!(desk.promotions(), [OTHER]);
 }
+
+/// Node b is asked to point `OTHER` at a new master. That master dies, and `OTHER` is elected while node b has not answered.
+fn with_an_order_to_follow_in_flight() -> Desk {
+    let orphan = sight(OTHER, Role::Replica { master: addr(MASTER), link: down() });
+    let mut desk = Desk::new();
+    desk.servers.insert(OTHER, Server::Unreachable);
+    // It is not down yet, so it is repointed as a part of the failover.
+    desk.pass(200);
+    desk.servers.insert(REPLICA, replica(down()));
+    desk.kill_master_alone();
+    pass_with_reports(&mut desk, 20, &orphan);
+    let (.., id) = desk.commands.pop().expect("a promotion");
+    desk.servers.insert(REPLICA, master(&[]));
+    desk.command_done(id, REPLICA, Role::Master { replicas: Vec::new() });
+    desk.servers.insert(REPLICA, Server::Refuses);
+    desk.handle(Event::Ended { addr: addr(REPLICA) });
+    pass_with_reports(&mut desk, 20, &orphan);
+    assert_eq!(desk.epoch(), 2);
+    let [(OTHER, Command::Follow { .. }, Some(_), _)] = &desk.commands[..] else {
+        panic!("{:?}", desk.commands);
+    };
+    desk
+}
+
+#[test]
+fn a_promotion_does_not_overtake_an_order_to_follow_that_another_node_is_sending() {
+    let mut desk = with_an_order_to_follow_in_flight();
+    end_commands(&mut desk, &CommandResult::NotSent("it is busy".to_owned()));
+    assert_eq!(desk.promotions(), [OTHER]);
+}
+
+#[test]
+fn a_promotion_does_not_wait_for_ever_for_the_end_of_an_order_to_follow() {
+    let mut desk = with_an_order_to_follow_in_flight();
+    let orphan = sight(OTHER, Role::Replica { master: addr(MASTER), link: down() });
+    pass_with_reports(&mut desk, 500, &orphan);
+    assert_eq!(desk.promotions(), [OTHER]);
+}

@@ -52,7 +52,10 @@ impl Failover {
     fn advance_promotion(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
         let (see, target) = (plan.see, &saga.target);
         let Stage::Promoting(told @ Promotion::Told { since, unknown_at }) = self.stage else {
-            if self.resolve_earlier_promotion(plan, saga) && self.confirm_death(plan, saga) {
+            if self.resolve_earlier_promotion(plan, saga)
+                && !plan.awaits_relayed_follow(target)
+                && self.confirm_death(plan, saga)
+            {
                 plan.note_step("promote_sent", target, None);
                 self.send_promotion(
                     plan,
