@@ -21,6 +21,7 @@ impl Lead {
             Owner::Repair => self.repair.command_ended(plan, addr, result),
             Owner::ReadOnly => self.repair.read_only_ended(see, addr, &result),
             Owner::Snapshot => self.repair.snapshot_ended(see, result),
+            Owner::Renewal => self.repair.renewal_ended(see, &result),
             Owner::Switchover(_) => self.switchover.command_ended(plan, sent, &result),
             Owner::Fence(set) => {
                 let is_idle = self.is_idle(plan) && see.record.saga.is_none();
@@ -84,7 +85,7 @@ impl Group {
     pub fn commanded(&mut self, ctx: &Context<'_>, id: CommandId, result: CommandResult) {
         if let Some(sent) = self.orders.commands.take(id).filter(|_| ctx.leads()) {
             // A replica that reconnects has no link for that reason alone, and a copy may have taken an hour.
-            if !matches!(sent.owner, Owner::Relink | Owner::Snapshot) {
+            if !matches!(sent.owner, Owner::Relink | Owner::Snapshot | Owner::Renewal) {
                 self.knowledge.watches.note_result(ctx.now, &sent.to, &result);
             }
             self.run(ctx, |lead, plan| lead.command_ended(plan, &sent, result));

@@ -38,6 +38,8 @@ pub(crate) enum Owner {
     Relink,
     /// A full copy that a replica needs: the master writes a new one.
     Snapshot,
+    /// A replica keeps loading an old full copy: the server that it follows writes a new one.
+    Renewal,
 }
 
 /// What a command of a switchover is for.

@@ -71,8 +71,8 @@ enum Next {
 impl Repair {
     /// What outlives a change of leader.
     pub(crate) fn next_term(self) -> Self {
-        let Self { failures, renewals, last_repaired, .. } = self;
-        Self { failures, renewals, last_repaired, ..Self::default() }
+        let Self { failures, last_repaired, .. } = self;
+        Self { failures, last_repaired, ..Self::default() }
     }
 
     /// Forgets what no longer applies.

@@ -241,8 +241,8 @@ fn a_snapshot_of_the_previous_master_starts_no_copy() {
     assert_eq!(desk.told(1), ["copy"]);
 }
 
-#[test]
-fn a_replica_that_began_to_copy_by_itself_gets_one_new_snapshot_after_link_timeout() {
+/// Server 3 keeps loading an old snapshot of the master, although it was not told to copy.
+fn copying_by_itself() -> Desk {
     let mut desk = Desk::new();
     desk.kill(3);
     desk.starts(3, None);
@@ -251,11 +251,44 @@ fn a_replica_that_began_to_copy_by_itself_gets_one_new_snapshot_after_link_timeo
     desk.starts(3, Some(1));
     (desk.server(3).link, desk.server(3).offset) = (Link::Syncing, 0);
     desk.server(1).has_new_copy = false;
+    desk
+}
+
+#[test]
+fn a_replica_that_began_to_copy_by_itself_gets_one_new_snapshot_after_link_timeout() {
+    let mut desk = copying_by_itself();
     let made = [50_000, 20_000, 200_000].map(|ms| {
         desk.pass(ms);
         std::mem::take(&mut desk.server(1).has_new_copy)
     });
     assert_eq!(made, [false, true, false]);
+}
+
+#[test]
+fn a_new_snapshot_that_was_not_made_is_asked_for_again_less_and_less_often() {
+    let mut desk = copying_by_itself();
+    desk.slow_snapshots = Some(Vec::new());
+    let mut asked = 0;
+    for _ in 0..1_200 {
+        desk.pass(100);
+        for end in desk.slow_snapshots.replace(Vec::new()).expect("it was set") {
+            let Event::Commanded { group, id, .. } = end else { panic!("{end:?}") };
+            let result = CommandResult::Refused("no space left on device".to_owned());
+            desk.handle(Event::Commanded { group, id, result });
+            asked += 1;
+        }
+    }
+    assert!((3..10).contains(&asked), "{asked}");
+}
+
+#[test]
+fn a_new_snapshot_whose_result_is_lost_with_the_leadership_is_asked_for_again() {
+    let mut desk = copying_by_itself();
+    desk.slow_snapshots = Some(Vec::new());
+    desk.pass(70_000);
+    desk.lead();
+    desk.pass(5_000);
+    assert_eq!(desk.slow_snapshots.expect("it was set").len(), 2);
 }
 
 #[test]

@@ -103,11 +103,26 @@ impl Repair {
             }
         }
     }
+
+    /// The command to replace an old snapshot ended. If it failed, it is sent again after a pause.
+    pub(crate) fn renewal_ended(&mut self, see: &See<'_>, result: &CommandResult) {
+        let renewals = &mut self.renewals;
+        if let CommandResult::Done { .. } = result {
+            renewals.backoff = Backoff::default();
+        } else {
+            renewals.given.clear();
+            renewals.backoff.fail(see.now, &see.policy, Duration::MAX);
+        }
+    }
 }
 
-/// The replicas that were given a new snapshot because they kept loading an old one, and since when each followed that server.
+/// The new snapshots for replicas that keep loading an old one.
 #[derive(Debug, Default)]
-pub(super) struct Renewals(BTreeMap<Addr, Time>);
+pub(super) struct Renewals {
+    /// The replicas that were given one, and since when each followed that server.
+    given: BTreeMap<Addr, Time>,
+    backoff: Backoff,
+}
 
 impl Renewals {
     /// A replica that gets an old copy, from which the log of its master does not continue, copies again and again. While
@@ -115,7 +130,10 @@ impl Renewals {
     /// make a new copy, once for each set of data that it has.
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
-        self.0.retain(|addr, _| see.record.instances.contains_key(addr));
+        if let Some(until) = self.backoff.pause_end(see.now) {
+            return plan.wake_at(until);
+        }
+        self.given.retain(|addr, _| see.record.instances.contains_key(addr));
         for (addr, watch) in see.watches.iter() {
             let reads = watch.current().filter(|facts| facts.reads_copy());
             let Some(of) = reads.and_then(|facts| see.record.followed_by(facts)) else { continue };
@@ -131,9 +149,9 @@ impl Renewals {
             };
             if !awaits_full_copy(see.copy_state(of))
                 && see.now >= since + patience
-                && self.0.insert(addr.clone(), since) != Some(since)
+                && self.given.insert(addr.clone(), since) != Some(since)
             {
-                plan.command_untracked(of, Command::Snapshot);
+                plan.command(of, Command::Snapshot, Owner::Renewal);
             }
         }
     }
