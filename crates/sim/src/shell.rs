@@ -153,6 +153,13 @@ impl Shell {
         let line = &mut self.targets[target];
         let fresh = fresh || line.probe.is_some_and(|(_, fresh)| fresh);
         line.probe = Some((seq, fresh));
+        // The deadline of a snapshot is an hour away, and in the daemon it delays no probe.
+        if fresh
+            && line.in_flight.as_ref().is_some_and(|busy| *busy.order.command == Command::Snapshot)
+        {
+            let result = CommandResult::NotSent("the server does not answer".to_owned());
+            self.finish_command(now, target, result, outputs);
+        }
         self.pump(now, target, outputs);
     }
 
