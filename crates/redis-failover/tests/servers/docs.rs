@@ -619,8 +619,9 @@ fn every_flag_that_is_named_exists() {
     }
     // Flags of cargo, of containers, of the simulator and of ledis-server, and channels of Sentinel.
     let cargo = ["locked", "path", "git", "open", "test", "nocapture"];
-    let others = ["ulimit", "names", "rpl", "slaveof", "monitor", "odown", "sdown"];
-    for flag in cargo.into_iter().chain(others) {
+    let simulator = ["names", "except", "shrink", "scenario"];
+    let others = ["ulimit", "rpl", "slaveof", "monitor", "odown", "sdown"];
+    for flag in cargo.into_iter().chain(simulator).chain(others) {
         assert!(named.remove(flag), "nobody names {flag}");
     }
     assert!(named.len() >= 8, "{named:?}");
