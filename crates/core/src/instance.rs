@@ -244,9 +244,12 @@ impl Facts {
     /// Whether it is a replica that may have deleted its data for a full copy, and then failed to load that. It still reports
     /// their history and offset, but no backlog. Only a key count is proof: Redis 6 drops the backlog before the data.
     pub(crate) fn may_have_failed_to_load(&self) -> bool {
-        matches!(self.role, Role::Replica { link: Link::Down { .. }, .. })
-            && self.replication_id.is_some()
-            && self.backlog_from.is_none()
+        matches!(self.role, Role::Replica { link: Link::Down { .. }, .. }) && self.lacks_backlog()
+    }
+
+    /// Whether it reports a replication history, but no backlog. A replica keeps its backlog when it is promoted.
+    pub(crate) fn lacks_backlog(&self) -> bool {
+        self.replication_id.is_some() && self.backlog_from.is_none()
     }
 
     /// Whether it is a replica that had a link since it was started, and has the data received over that link.

@@ -16,7 +16,7 @@ mod drawbacks;
 mod judge;
 
 pub(crate) use drawbacks::{Drawback, describe_drawbacks, drawbacks, less_memory};
-pub(crate) use judge::{IN_CLUSTER_MODE, judge, judge_adoption};
+pub(crate) use judge::{IN_CLUSTER_MODE, IS_FLUSHED, judge, judge_adoption};
 
 impl See<'_> {
     /// Whether an instance could replace the master, or why not.

@@ -60,6 +60,8 @@ pub(crate) struct Server {
     pub(crate) ignores_commands: bool,
     /// It copies its master's data right before it is promoted.
     pub(crate) copies_late: bool,
+    /// Right before it is promoted, it drops its backlog for a full copy that fails, and has this many keys left.
+    pub(crate) fails_copy_late: Option<u64>,
     /// Another process takes its address right before it gets a command.
     pub(crate) replaced_when_told: bool,
     /// How many bytes clients write to it right before it gets a command.
@@ -124,6 +126,7 @@ impl Desk {
             refuses_commands: false,
             ignores_commands: false,
             copies_late: false,
+            fails_copy_late: None,
             replaced_when_told: false,
             written_when_told: 0,
         };
@@ -365,6 +368,10 @@ impl Desk {
                 if self.servers[&port].copies_late {
                     self.server(port).broken = false;
                     self.facts(port);
+                }
+                let server = self.server(port);
+                if let Some(keys) = server.fails_copy_late.take() {
+                    (server.counts, server.keys) = (false, keys);
                 }
                 self.promote_by_hand(port);
             }

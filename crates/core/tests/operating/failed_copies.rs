@@ -66,3 +66,51 @@ fn a_replica_that_has_lost_only_its_backlog_is_promoted() {
         assert_eq!(desk.master(), 2, "{keys}");
     }
 }
+
+#[test]
+fn a_candidate_that_deletes_its_data_right_before_its_promotion_is_given_up() {
+    let mut desk = filled();
+    desk.server(3).offset -= 50;
+    desk.server(2).fails_copy_late = Some(0);
+    desk.kill(1);
+    desk.pass(3_000);
+    assert_eq!((desk.master(), desk.server(2).follows), (3, Some(3)));
+    assert_eq!(desk.server_keys(), [5_000; 3]);
+}
+
+#[test]
+fn the_old_master_keeps_its_data_if_its_only_replica_deletes_them_right_before_its_promotion() {
+    let mut desk = filled();
+    desk.kill(3);
+    desk.server(2).fails_copy_late = Some(0);
+    desk.kill(1);
+    let Status::Halted { reason, .. } = &desk.entry().status else { panic!("it is not halted") };
+    assert!(reason.contains("has deleted its data for a full copy"), "{reason}");
+    desk.start(1);
+    desk.resume();
+    desk.pass(30_000);
+    assert_eq!((desk.master(), desk.server(2).follows), (1, Some(1)));
+    assert_eq!(desk.server(1).keys, 5_000);
+}
+
+#[test]
+fn a_candidate_that_loses_only_its_backlog_right_before_its_promotion_becomes_the_master() {
+    let mut desk = filled();
+    desk.server(3).offset -= 50;
+    desk.server(2).fails_copy_late = Some(5_000);
+    desk.kill(1);
+    assert_eq!((desk.master(), desk.promotions), (2, 1));
+}
+
+#[test]
+fn no_data_are_overwritten_if_the_target_of_a_forced_failover_deletes_its_own_at_the_last_moment() {
+    let mut desk = filled();
+    desk.server(2).fails_copy_late = Some(0);
+    desk.pause(None);
+    desk.kill(1);
+    desk.fail_over(Some(2), true);
+    desk.resume();
+    desk.start(1);
+    desk.pass(30_000);
+    assert_eq!([1, 3].map(|port| desk.server(port).keys), [5_000; 2]);
+}

@@ -16,6 +16,10 @@ use crate::watch::Watch;
 pub(crate) const IN_CLUSTER_MODE: &str =
     "runs in cluster mode (cluster-enabled yes), in which a server refuses REPLICAOF";
 
+/// Why a replica that lost its data in a failed copy cannot take over.
+pub(crate) const IS_FLUSHED: &str =
+    "is empty: it has deleted its data for a full copy, and did not load that";
+
 const IS_SYNCING: &str = "is in the middle of a full synchronisation: its data is old or partial";
 
 /// Whether one instance can be promoted, or why not.
@@ -322,9 +326,7 @@ fn judge_failed_load(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Resul
     // The facts may be from another node.
     let current = counted.filter(|watch| watch.current().is_some());
     match facts.keys.or_else(|| current?.keys_now()) {
-        Some(0) => {
-            Err("is empty: it has deleted its data for a full copy, and did not load that".into())
-        }
+        Some(0) => Err(IS_FLUSHED.into()),
         None if counted.is_some() => {
             Err("has not reported its keys since a full copy failed".into())
         }

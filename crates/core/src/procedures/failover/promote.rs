@@ -8,7 +8,7 @@ use crate::event::CommandResult;
 use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::contest::Contest;
-use crate::knowledge::elect::{elect, elect_successor};
+use crate::knowledge::elect::{IS_FLUSHED, elect, elect_successor};
 use crate::mutation::Mutation;
 use crate::plan::commands::Owner;
 use crate::plan::{Orders, Plan};
@@ -203,6 +203,15 @@ impl Failover {
 
     /// The candidate was seen to be master: records it, or gives it up.
     fn promoted(&mut self, plan: &mut Plan<'_>, target: &Addr, facts: &Facts) {
+        let see = plan.see;
+        if may_have_deleted_data(see, target, facts) {
+            if facts.keys.is_none() && plan.awaits_count(target, Time::ZERO) {
+                return;
+            }
+            if facts.keys.or(see.watches.keys_now(target)) == Some(0) {
+                return self.abandon(plan, true, format!("it {IS_FLUSHED}"));
+            }
+        }
         if let Err(why) = plan.propose_new_master(target, facts) {
             self.abandon(plan, true, why);
         }
@@ -302,6 +311,15 @@ pub(super) fn note_attempt(entry: &mut GroupEntry, saga: &mut Saga, changed: boo
 /// Whether a candidate that was abandoned may have become a master.
 pub(super) fn may_have_changed(saga: &Saga) -> bool {
     saga.attempts.iter().any(|attempt| attempt.changed)
+}
+
+/// Whether only a key count shows that a promoted candidate still has its data. A full copy that its master began right before
+/// it died can empty the candidate after it was read for the election.
+fn may_have_deleted_data(see: &See<'_>, target: &Addr, facts: &Facts) -> bool {
+    facts.lacks_backlog()
+        && see.record.promotion().is_some_and(|saga| !saga.forced)
+        && see.watches.keys_counted_at(target).is_some()
+        && see.watches.keys_now(&see.record.master) != Some(0)
 }
 
 fn is_in_flight(orders: &Orders) -> bool {
