@@ -126,3 +126,30 @@ fn an_order_to_reconnect_that_ended_with_its_term_is_sent_again() {
         assert_eq!(sent, [REPLICA, OTHER].map(|port| (port, Command::Relink)), "term {token}");
     }
 }
+
+#[test]
+fn a_leader_that_does_not_reach_a_new_group_says_so_for_as_long_as_another_node_does() {
+    let mut desk = Desk::new();
+    desk.servers.insert(MASTER, Server::Unreachable);
+    desk.handle(Event::Request { id: 2, request: Request::Remove(vec![group().to_string()]) });
+    desk.commit(group(), failover_core::record::GroupEntry::new(addr(MASTER)));
+    desk.pass(3_000);
+    let diagnoses_while = |desk: &mut Desk, sights: &[Sight]| {
+        let mut diagnoses = Vec::new();
+        for _ in 0..100 {
+            for by in std::mem::take(&mut desk.asked) {
+                desk.testify_with(&by.to_string(), 1, desk.now, None, sights.to_vec());
+            }
+            diagnoses.push(desk.diagnosis());
+            desk.pass(100);
+        }
+        diagnoses.dedup();
+        diagnoses
+    };
+    desk.handle(Event::Hinted { group: group() });
+    let reached = [sight(MASTER, Role::Master { replicas: Vec::new() })];
+    assert_eq!(diagnoses_while(&mut desk, &reached), ["MasterUnreachableFromHere"]);
+    assert_eq!(diagnoses_while(&mut desk, &[]).last(), Some(&"WholeGroupUnreachable"));
+    desk.pass(5_000);
+    assert_eq!(desk.asked, [], "an address that no node reaches causes no questions");
+}

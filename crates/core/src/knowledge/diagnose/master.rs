@@ -38,6 +38,12 @@ impl See<'_> {
             }
             Some(Dissent::QuorumLost(_)) | None => {}
         }
+        // A new group has no failover yet that could find a dissent.
+        if let Some(node) = self.reached_by(&self.record.master).filter(|_| !self.record.confirmed)
+        {
+            let why = format!("{died}, but {node} reaches it");
+            return (Diagnosis::MasterUnreachableFromHere, why);
+        }
         if !answering {
             let why = match self.others().next() {
                 None => format!("{died}; no other instance of the group is known"),

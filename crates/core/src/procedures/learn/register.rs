@@ -13,7 +13,11 @@ pub(crate) fn register(plan: &mut Plan<'_>) {
         // The fleet removes one of the groups.
         return plan.wake_at(see.now + see.policy.check_interval);
     }
-    if see.watches.is_down(master) {
+    if let Some(watch) = see.master().filter(|_| see.watches.is_down(master)) {
+        if see.watches.keys().any(|addr| see.reached_by(addr).is_some()) {
+            // The diagnosis depends on the reports of the other nodes, which would expire between two of their hints.
+            plan.keep_asking_voters(watch.since());
+        }
         register_dead(plan);
         return start_again(plan);
     }
