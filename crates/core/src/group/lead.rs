@@ -21,7 +21,7 @@ impl Lead {
             Owner::Repair => self.repair.command_ended(plan, addr, result),
             Owner::ReadOnly => self.repair.read_only_ended(see, addr, &result),
             Owner::Snapshot => self.repair.snapshot_ended(see, result),
-            Owner::Renewal => self.repair.renewal_ended(see, &result),
+            Owner::Renewal => self.repair.renewal_ended(plan, addr, result),
             Owner::Switchover(_) => self.switchover.command_ended(plan, sent, &result),
             Owner::Fence(set) => {
                 let is_idle = self.is_idle(plan) && see.record.saga.is_none();

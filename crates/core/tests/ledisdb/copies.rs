@@ -279,6 +279,8 @@ fn a_new_snapshot_that_was_not_made_is_asked_for_again_less_and_less_often() {
         }
     }
     assert!((3..10).contains(&asked), "{asked}");
+    let warnings = desk.log.iter().filter(|line| line.contains("no space left on device"));
+    assert_eq!(warnings.count(), asked);
 }
 
 #[test]

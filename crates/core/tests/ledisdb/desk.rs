@@ -67,6 +67,7 @@ pub(crate) struct Desk {
     /// If set, the results of snapshots wait here.
     pub(crate) slow_snapshots: Option<Vec<Event>>,
     pub(crate) token: u64,
+    pub(crate) log: Vec<String>,
 }
 
 pub(crate) const UP: Link = Link::Up { last_io_secs: 0 };
@@ -129,6 +130,7 @@ impl Desk {
             servers: servers.into(),
             commands: Vec::new(),
             slow_snapshots: None,
+            log: Vec::new(),
             token: 0,
         };
         desk.lead();
@@ -219,9 +221,12 @@ impl Desk {
                     end
                 }
                 Action::Vet { group, id, .. } => Event::Vetted { group, id, veto: None },
+                Action::Publish(notice) => {
+                    self.log.push(notice.sentence);
+                    continue;
+                }
                 Action::Answer { .. }
                 | Action::Tell { .. }
-                | Action::Publish(_)
                 | Action::AskPeer { .. }
                 | Action::Hint { .. }
                 | Action::Forget { .. } => continue,

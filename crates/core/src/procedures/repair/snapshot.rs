@@ -105,13 +105,25 @@ impl Repair {
     }
 
     /// The command to replace an old snapshot ended. If it failed, it is sent again after a pause.
-    pub(crate) fn renewal_ended(&mut self, see: &See<'_>, result: &CommandResult) {
-        let renewals = &mut self.renewals;
+    pub(crate) fn renewal_ended(
+        &mut self,
+        plan: &mut Plan<'_>,
+        addr: &Addr,
+        result: CommandResult,
+    ) {
+        let (see, renewals) = (plan.see, &mut self.renewals);
         if let CommandResult::Done { .. } = result {
             renewals.backoff = Backoff::default();
-        } else {
-            renewals.given.clear();
-            renewals.backoff.fail(see.now, &see.policy, Duration::MAX);
+            return;
+        }
+        renewals.given.clear();
+        renewals.backoff.fail(see.now, &see.policy, Duration::MAX);
+        if let CommandResult::Refused(why) | CommandResult::Unknown(why) = result {
+            let sentence = format!(
+                "{addr} could not make a new copy of its data: {why}; it is asked again, because a replica keeps loading its \
+                 old copy; check the free space on its disk"
+            );
+            plan.warn(addr, sentence);
         }
     }
 }
