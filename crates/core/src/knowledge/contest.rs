@@ -6,7 +6,6 @@ use super::See;
 use crate::addr::Addr;
 use crate::record::Attempt;
 use crate::time::Time;
-use crate::watch::Watch;
 
 /// What is known of a group, and what an election assumes about its master.
 #[derive(Clone, Copy)]
@@ -53,8 +52,7 @@ impl See<'_> {
 
     /// The election if the master died when its present trouble began, or now if it has none.
     pub(crate) fn contest_since_trouble(&self) -> Contest<'_> {
-        // An isolated master is dead although it answers here.
-        self.contest(self.master().and_then(Watch::lost_since).or(self.reign.isolated_since()))
+        self.contest(self.master_lost_since())
     }
 
     /// The election for a master that this node sees dead. Any other master is assumed to die now, even if it is in trouble.

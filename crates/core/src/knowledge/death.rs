@@ -56,6 +56,11 @@ impl See<'_> {
         self.reign.is_emptied().then_some(emptied).or(self.reign.isolated_since().map(isolated))
     }
 
+    /// When the present trouble of the master began. An isolated master is in trouble although it answers here.
+    pub(crate) fn master_lost_since(&self) -> Option<Time> {
+        self.master().and_then(Watch::lost_since).or(self.reign.isolated_since())
+    }
+
     /// Whether the silence of the master may be only on the way to this node, so that its replicas know better.
     pub(crate) fn may_serve_others(&self, death: Death) -> bool {
         match death {

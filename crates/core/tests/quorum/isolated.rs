@@ -37,6 +37,22 @@ fn it_is_replaced_if_the_other_nodes_cannot_connect_either() {
 }
 
 #[test]
+fn it_is_replaced_by_a_better_replica_that_only_the_other_nodes_reach() {
+    let mut desk = cut_replicas(Desk::new(), down());
+    desk.servers.insert(OTHER, Server::Unreachable);
+    let role = Role::Replica { master: addr(MASTER), link: down() };
+    let mut ahead = sight(OTHER, role);
+    ahead.facts.as_mut().expect("it was read").0.offset += 100;
+    for _ in 0..500 {
+        for voter in std::mem::take(&mut desk.asked) {
+            desk.testify_with(&voter.to_string(), 1, desk.now, LOST, vec![ahead.clone()]);
+        }
+        desk.pass(10);
+    }
+    assert_eq!(desk.promotions().first(), Some(&OTHER));
+}
+
+#[test]
 fn it_stays_if_a_replica_or_too_many_nodes_reach_it() {
     for (quorum, other, votes) in [
         (0, up(), [LOST, LOST]),

@@ -90,9 +90,8 @@ fn better_known_twin<'a>(contest: &'a Contest<'_>, addr: &Addr, facts: &Facts) -
 /// What an instance reported, to this node or to one that reaches it.
 fn read<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> {
     // The other nodes are not asked regularly while the master is well, so their reports would come and go.
-    let is_needed = contest.read_after.is_some()
-        || contest.emptied
-        || contest.master().and_then(Watch::lost_since).is_some();
+    let is_needed =
+        contest.read_after.is_some() || contest.emptied || contest.master_lost_since().is_some();
     let away = contest.watches.get(addr).filter(|watch| is_needed && watch.is_out_of_reach());
     // Readings of other nodes from before this node lost the instance do not show that they still reach it.
     let read_after = away.and_then(Watch::trouble_since).max(contest.read_after);
