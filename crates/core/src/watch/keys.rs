@@ -118,11 +118,11 @@ impl KeyCounts {
             facts.is_other_data(before) || is_news && may_be_empty
         });
         if let Some(before) = replaced {
-            self.most = 0;
             // A master that begins a new history for its first replica keeps its data.
             if !before.is_master() || !facts.is_master() || facts.second_replication_id.is_some() {
                 (self.outdated, self.first, self.most_as_replica) = (true, None, 0);
             }
+            self.most = self.last.filter(|_| !self.outdated).map_or(0, |(keys, _)| keys);
         }
         // If a server counts every write and the count has dropped, the server has a different data set.
         let counted = facts.writes_counted();

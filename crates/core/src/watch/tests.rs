@@ -308,7 +308,7 @@ fn a_master_that_starts_a_new_history_by_itself_keeps_its_key_count() {
             ..master(at(2))
         };
         watch.read(at(2), began);
-        assert_eq!(watch.keys_now(), keys, "{second:?}");
+        assert_eq!((watch.keys_now(), watch.keys_most()), (keys, keys.unwrap_or(0)), "{second:?}");
     }
 }
 
