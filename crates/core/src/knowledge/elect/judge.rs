@@ -297,14 +297,17 @@ fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), S
         Link::Syncing => return Err(IS_SYNCING.into()),
         Link::Down { since_secs: Some(secs) } => ("lost its link", secs),
         Link::Down { since_secs: None } => match replaced_at(contest, addr, facts) {
-            Some(at) => ("has had no link since it was replaced", contest.now.since(at).as_secs()),
+            Some(at) => {
+                ("has had no link since it was replaced", facts.asked_at.since(at).as_secs())
+            }
             None => {
                 return Err("has not completed a synchronisation since it became a replica".into());
             }
         },
     };
-    let dead = contest.now.since(contest.dead_since);
-    if secs > (dead + contest.policy.max_link_down).as_secs() {
+    // Both ages are taken at the time of the reading, or the verdict would change while that gets older.
+    if secs > (facts.asked_at.since(contest.dead_since) + contest.policy.max_link_down).as_secs() {
+        let dead = contest.now.since(contest.dead_since);
         let why = match contest.dead_since < contest.now {
             true => format!("long before the master died ({} s ago)", dead.as_secs()),
             false => "so its data is too old".to_owned(),

@@ -400,6 +400,19 @@ fn never_synced_syncing_and_long_lost_links_are_refused() {
 }
 
 #[test]
+fn a_link_that_was_lost_too_long_ago_does_not_seem_newer_while_its_reading_ages() {
+    let mut case = Case::new();
+    let link = Link::Down { since_secs: Some(31) };
+    case.replica(2, |facts| facts.role = Role::Replica { master: addr(1), link });
+    for now in [at(11), at(1_500), at(60_000)] {
+        let verdict = with_see(now, &case.entry, &case.watches, &case.policy, |see| {
+            judge(&see.contest(Some(at(5))), &addr(2)).map(|_| ())
+        });
+        assert!(verdict.is_err_and(|why| why.contains("long before the master died")), "{now}");
+    }
+}
+
+#[test]
 fn a_replica_not_read_since_the_death_or_already_tried_is_refused() {
     let mut case = Case::new();
     case.replica(2, |facts| facts.asked_at = at(3));
