@@ -114,3 +114,61 @@ fn no_data_are_overwritten_if_the_target_of_a_forced_failover_deletes_its_own_at
     desk.pass(30_000);
     assert_eq!([1, 3].map(|port| desk.server(port).keys), [5_000; 2]);
 }
+
+/// The node stops after it has decided to promote server 2, whose copy of the master then fails.
+fn fail_copy_between_leaders(desk: &mut Desk, keys_left: u64) {
+    desk.server(2).ignores_commands = true;
+    desk.kill(1);
+    assert_eq!(desk.entry().saga.as_ref().map(|saga| saga.target.port()), Some(2));
+    desk.server(2).ignores_commands = false;
+    fail_copy(desk, 2, keys_left);
+    desk.restart();
+    desk.pass(3_000);
+}
+
+#[test]
+fn a_candidate_that_is_seen_empty_after_the_decision_is_not_promoted() {
+    let mut desk = filled();
+    desk.server(3).offset -= 50;
+    fail_copy_between_leaders(&mut desk, 0);
+    assert_eq!((desk.master(), desk.promotions), (3, 1));
+    assert_eq!((desk.server(3).keys, desk.server(2).follows), (5_000, Some(3)));
+}
+
+#[test]
+fn the_group_is_not_halted_if_its_only_replica_is_seen_empty_after_the_decision() {
+    let mut desk = filled();
+    desk.kill(3);
+    fail_copy_between_leaders(&mut desk, 0);
+    assert_eq!((&desk.entry().status, desk.promotions), (&Status::Active, 0));
+    desk.start(1);
+    assert_eq!((desk.master(), desk.server(2).follows), (1, Some(1)));
+}
+
+#[test]
+fn a_candidate_that_is_seen_without_its_backlog_after_the_decision_is_promoted() {
+    let mut desk = filled();
+    desk.server(3).offset -= 50;
+    fail_copy_between_leaders(&mut desk, 5_000);
+    assert_eq!((desk.master(), desk.promotions), (2, 1));
+}
+
+#[test]
+fn a_candidate_that_restarts_empty_is_not_said_to_have_deleted_its_data() {
+    for (follows, cause) in [(Some(1), "another process"), (None, "it restarted")] {
+        let mut desk = filled();
+        desk.server(3).offset -= 50;
+        desk.server(2).ignores_commands = true;
+        desk.kill(1);
+        fail_copy(&mut desk, 2, 0);
+        let server = desk.server(2);
+        (server.life, server.follows, server.ignores_commands) = (1, follows, false);
+        desk.restart();
+        desk.pass(3_000);
+        assert_eq!(desk.master(), 3);
+        let history = desk.view().history;
+        let mut steps = history.iter().flat_map(|entry| &entry.steps);
+        let why = steps.find(|step| step.name == "failed").and_then(|it| it.note.as_ref());
+        assert!(why.is_some_and(|why| why.contains(cause)), "{why:?}");
+    }
+}

@@ -1,12 +1,12 @@
 //! Whether a promotion that was decided is still due when it is about to be sent, and taking the decision back.
 
 use super::Failover;
-use super::promote::{master_serves, may_have_changed, note_attempt};
+use super::promote::{has_deleted_data, master_serves, may_have_changed, note_attempt};
 use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::contest::Contest;
 use crate::knowledge::death::SeenDeath;
-use crate::knowledge::elect::{elect_successor, is_ahead};
+use crate::knowledge::elect::{IS_FLUSHED, elect_successor, is_ahead};
 use crate::knowledge::identity::same_process;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
@@ -93,11 +93,27 @@ impl Failover {
             return true;
         }
         let Some(why) = why_outdated(see, saga, seen, is_late) else { return true };
+        self.elect_again(plan, saga, why);
+        false
+    }
+
+    /// Whether the candidate still has its data, as far as its last answer shows.
+    pub(super) fn confirm_data(&mut self, plan: &mut Plan<'_>, saga: &Saga) -> bool {
+        let target = &saga.target;
+        let facts = plan.see.current(target).filter(|facts| facts.may_have_failed_to_load());
+        let is_empty = facts.map_or(Some(false), |facts| has_deleted_data(plan, target, facts));
+        if is_empty == Some(true) {
+            self.elect_again(plan, saga, format!("{target} {IS_FLUSHED}"));
+        }
+        is_empty == Some(false)
+    }
+
+    /// Drops a candidate to which no promotion was sent. The failover stays open if an earlier one may have become a master.
+    fn elect_again(&mut self, plan: &mut Plan<'_>, saga: &Saga, why: String) {
         match may_have_changed(saga) {
-            true => self.abandon(plan, is_resumed, why),
+            true => self.abandon(plan, self.candidate.may_be_promoted(), why),
             false => self.undo(plan, &why),
         }
-        false
     }
 
     /// Ends a failover whose master may be alive, and returns whether it did. One that may have changed a server is undone

@@ -55,6 +55,7 @@ impl Failover {
             if self.resolve_earlier_promotion(plan, saga)
                 && !plan.awaits_relayed_follow(target)
                 && self.confirm_death(plan, saga)
+                && self.confirm_data(plan, saga)
             {
                 plan.note_step("promote_sent", target, None);
                 self.send_promotion(
@@ -203,16 +204,12 @@ impl Failover {
 
     /// The candidate was seen to be master: records it, or gives it up.
     fn promoted(&mut self, plan: &mut Plan<'_>, target: &Addr, facts: &Facts) {
-        let see = plan.see;
-        if may_have_deleted_data(see, target, facts) {
-            if facts.keys.is_none() && plan.awaits_count(target, Time::ZERO) {
-                return;
-            }
-            if facts.keys.or(see.watches.keys_now(target)) == Some(0) {
-                return self.abandon(plan, true, format!("it {IS_FLUSHED}"));
-            }
-        }
-        if let Err(why) = plan.propose_new_master(target, facts) {
+        let result = match has_deleted_data(plan, target, facts) {
+            None => return,
+            Some(true) => Err(format!("it {IS_FLUSHED}")),
+            Some(false) => plan.propose_new_master(target, facts),
+        };
+        if let Err(why) = result {
             self.abandon(plan, true, why);
         }
     }
@@ -313,13 +310,19 @@ pub(super) fn may_have_changed(saga: &Saga) -> bool {
     saga.attempts.iter().any(|attempt| attempt.changed)
 }
 
-/// Whether only a key count shows that a promoted candidate still has its data. A full copy that its master began right before
-/// it died can empty the candidate after it was read for the election.
-fn may_have_deleted_data(see: &See<'_>, target: &Addr, facts: &Facts) -> bool {
-    facts.lacks_backlog()
+/// Whether the candidate with these facts is empty; `None` while its keys are counted. A full copy that its master began right
+/// before it died can empty it after it was read for the election.
+pub(super) fn has_deleted_data(plan: &mut Plan<'_>, target: &Addr, facts: &Facts) -> Option<bool> {
+    let see = plan.see;
+    let is_suspect = facts.lacks_backlog()
+        && facts.run_id.as_ref() == see.record.target_process()
         && see.record.promotion().is_some_and(|saga| !saga.forced)
         && see.watches.keys_counted_at(target).is_some()
-        && see.watches.keys_now(&see.record.master) != Some(0)
+        && see.watches.keys_now(&see.record.master) != Some(0);
+    if is_suspect && facts.keys.is_none() && plan.awaits_count(target, Time::ZERO) {
+        return None;
+    }
+    Some(is_suspect && facts.keys.or(see.watches.keys_now(target)) == Some(0))
 }
 
 fn is_in_flight(orders: &Orders) -> bool {
