@@ -312,6 +312,12 @@ impl SwitchoverState {
                 plan.note_step("write_resumed", addr, None);
             }
             (Restore | Unpause, _) => {
+                if let (Restore, Refused(why) | Unknown(why), 0) = (step, result, self.failures) {
+                    let sentence = format!(
+                        "the switchover is being undone, but {addr} could not be made a master again: {why}; this is retried"
+                    );
+                    plan.warn(addr, sentence);
+                }
                 // Writes wait, so the first attempts follow each other quickly. Later ones need longer pauses.
                 self.retry_at = now + pause * 2_u32.pow(self.failures.min(UNDO_DOUBLINGS_MAX));
                 self.failures += 1;

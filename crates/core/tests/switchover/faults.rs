@@ -179,6 +179,8 @@ fn an_old_master_that_refuses_to_be_restored_is_retried_with_backoff_until_the_g
         |desk: &Desk| desk.told.iter().filter(|told| **told == ("promote", MASTER)).count();
     desk.pass(400);
     assert!(restores(&desk) >= 3, "writes wait, so it hurries at first: {:?}", desk.told);
+    let warning = What::Warned { addr: Some(addr(MASTER)) };
+    assert_eq!(desk.notices.iter().filter(|what| **what == warning).count(), 1);
     desk.pass(59_600);
     assert!(restores(&desk) < 60, "{} times in a minute", restores(&desk));
 
@@ -240,6 +242,29 @@ fn the_old_master_is_restored_if_the_candidate_restarted_as_a_master() {
     assert_eq!(switchover.outcome, Outcome::Undone);
     assert!(switchover.reason.contains("restarted as a master"), "{}", switchover.reason);
     assert_eq!((desk.servers[&MASTER].of, desk.servers[&REPLICA].of), (None, Some(MASTER)));
+}
+
+#[test]
+fn a_switchover_has_failed_only_if_the_old_master_has_copied_a_candidate_with_less_data() {
+    for (offset, outcome, lost) in [(0, Outcome::Failed, None), (100, Outcome::Undone, Some(0))] {
+        let mut desk = Desk::new();
+        desk.dies_at = Some(Phase::Demoting);
+        desk.switch_over(Some(REPLICA), false);
+        desk.pass(10);
+        let candidate = desk.server(REPLICA);
+        (candidate.of, candidate.run_id) = (None, 1);
+        (candidate.history, candidate.offset) = ("restarted", offset);
+        let old = desk.server(MASTER);
+        (old.of, old.history, old.offset) = (Some(REPLICA), "restarted", offset);
+        old.next_history = Some("restored");
+        desk.succeed();
+        desk.pass(3_000);
+        let view = desk.view();
+        let switchover = view.history.iter().find(|entry| entry.kind == Kind::Switchover);
+        let switchover = switchover.expect("it is in the history");
+        assert_eq!((switchover.outcome, switchover.bytes_possibly_lost), (outcome, lost));
+        assert_eq!((view.status, desk.servers[&MASTER].of), (StatusView::Active, None));
+    }
 }
 
 #[test]

@@ -8,9 +8,10 @@ use serde_json::Value;
 
 use common::scenario::{
     guard, guard_with, on_each_kind, play, step_names, switch_over, wait_until_follows,
+    wait_until_switchable,
 };
 use common::together::{guard_with_faulty_leader, wait_until_settled};
-use common::{Daemon, Group, PATIENCE, Server, ServerKind, Writer, now, wait_until};
+use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, Writer, now, wait_until};
 
 /// Ten times the target, for a debug build on a busy machine.
 const GAP_MAX: Duration = Duration::from_millis(150);
@@ -314,5 +315,43 @@ fn a_master_that_forbids_replicaof_stays_the_master_and_is_still_guarded() {
         }
         group.master.kill9();
         daemon.wait_for_master(&group.replicas[0].addr(), PATIENCE);
+    });
+}
+
+#[test]
+fn a_switchover_has_failed_if_the_old_master_has_copied_a_successor_without_its_data() {
+    on_each_kind(|kind| {
+        let mut group = Group::start(kind, 0);
+        group.replicas.push(Server::start(kind, &Options::new().without_config()));
+        group.replicas[0].replica_of(&group.master);
+        group.replicas[0].wait_for_link(&group.master);
+        group.master.fill(1000);
+        group.wait_in_step();
+        let name = group.master.addr();
+        let daemon = guard(&group, &[]);
+        wait_until_switchable(&daemon, &name);
+        // Both servers may follow, but not become a master. That keeps the switchover open, as the death of its leader would.
+        for server in group.servers() {
+            let rules = ["-replicaof", "-slaveof", "+replicaof|127.0.0.1", "+slaveof|127.0.0.1"];
+            server.cmd(&[["ACL", "SETUSER", "default"].as_slice(), &rules].concat());
+        }
+        let (old, successor) = (&group.master, &mut group.replicas[0]);
+        let answer = std::thread::scope(|scope| {
+            let request =
+                scope.spawn(|| daemon.post(&format!("/v1/groups/{name}/switchover"), "{}").json);
+            old.wait_for_role("slave");
+            daemon.wait_for_log("could not be made a master again", PATIENCE);
+            successor.kill9();
+            successor.restart();
+            wait_until("the old master has copied it", PATIENCE, || {
+                (old.try_cmd(&["DBSIZE"]) == successor.try_cmd(&["DBSIZE"])).then_some(())
+            });
+            old.cmd(&["ACL", "SETUSER", "default", "+@all"]);
+            request.join().expect("the request is answered")
+        });
+        assert_eq!(answer["outcome"], "failed", "{answer}");
+        assert_eq!(answer["bytes_possibly_lost"], Value::Null);
+        assert!(answer["reason"].as_str().is_some_and(|why| why.contains("has copied")));
+        old.wait_for_role("master");
     });
 }

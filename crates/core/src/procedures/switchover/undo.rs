@@ -2,6 +2,7 @@
 
 use super::{SwitchoverState, command_old_master, is_down, is_old_master_gone};
 use crate::addr::Addr;
+use crate::knowledge::See;
 use crate::plan::Plan;
 use crate::plan::commands::SwitchStep;
 use crate::record::{GroupEntry, Outcome, Phase, Status};
@@ -11,8 +12,8 @@ use crate::view::How;
 pub(super) enum End {
     /// The old master accepts writes again.
     Undone,
-    /// The old master is gone, and is replaced in the ordinary way.
-    MasterGone(String),
+    /// The old master is gone, and is replaced in the ordinary way; or it is the master again, and has lost data.
+    Failed(String),
     /// It is unknown which server is the master, or none is, so an operator has to act.
     Halted(String),
 }
@@ -45,13 +46,13 @@ impl SwitchoverState {
         // A loading server accepts no commands, and is awaited: it may be the old master with all its data.
         let loads = see.master().is_some_and(|watch| watch.how() == How::Loading);
         if is_down(see, old) || see.is_unrelated(old) && !loads {
-            self.close(plan, End::MasterGone(format!("{old} died as well")));
+            self.close(plan, End::Failed(format!("{old} died as well")));
         } else if self.restored {
             if self.ensure_released(plan) {
-                self.close(plan, End::Undone);
+                self.close(plan, describe_loss(see).map_or(End::Undone, End::Failed));
             }
         } else if see.now >= self.retry_at.max(self.deadline + see.policy.failover_timeout) {
-            let end = if is_old_master_gone(see) { End::MasterGone } else { End::Halted };
+            let end = if is_old_master_gone(see) { End::Failed } else { End::Halted };
             self.close(plan, end(format!("{old} could not be made a master again")));
         } else if see.now >= self.retry_at && !loads {
             command_old_master(plan, SwitchStep::Restore, see.promote_command(old, None, None));
@@ -63,7 +64,7 @@ impl SwitchoverState {
         let see = plan.see;
         let (step, outcome, failure) = match &end {
             End::Undone => ("undone", Outcome::Undone, None),
-            End::MasterGone(why) | End::Halted(why) => ("failed", Outcome::Failed, Some(why)),
+            End::Failed(why) | End::Halted(why) => ("failed", Outcome::Failed, Some(why)),
         };
         plan.note_step(step, &see.record.master, failure.or(self.abort_reason.as_ref()).cloned());
         let Some((mut entry, mut history)) = plan.close_saga(outcome) else { return };
@@ -87,4 +88,16 @@ impl SwitchoverState {
             Some(history),
         );
     }
+}
+
+/// Says so if the old master has lost data as a replica. It copies the candidate by itself, also one that has restarted empty.
+fn describe_loss(see: &See<'_>) -> Option<String> {
+    let (old, target, facts) = (&see.record.master, see.record.target()?, see.master_facts()?);
+    let has_copied = facts.second_replication_id.is_some() && !see.record.shares_history(facts);
+    (has_copied && Some(facts.offset) < see.record.offset_elected(target)).then(|| {
+        format!(
+            "{old} is the master again, but has copied {target} meanwhile, and may have lost data: check its keys, and restore \
+             a backup if any are missing"
+        )
+    })
 }
