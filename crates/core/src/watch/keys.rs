@@ -113,9 +113,9 @@ impl KeyCounts {
             let claims_data = facts.was_linked() || facts.offset > 0;
             let is_news = before.backlog_from.is_some() || before.is_syncing() && claims_data;
             let is_promoted = facts.is_master() && !before.is_master();
-            let may_be_empty =
-                facts.may_have_failed_to_load() || is_promoted && facts.lacks_backlog();
-            facts.is_other_data(before) || is_news && may_be_empty
+            facts.is_other_data(before)
+                || is_news && facts.may_have_failed_to_load()
+                || is_promoted && facts.lacks_backlog()
         });
         if let Some(before) = replaced {
             // A master that begins a new history for its first replica keeps its data.

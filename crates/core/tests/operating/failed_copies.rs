@@ -172,3 +172,21 @@ fn a_candidate_that_restarts_empty_is_not_said_to_have_deleted_its_data() {
         assert!(why.is_some_and(|why| why.contains(cause)), "{why:?}");
     }
 }
+
+/// A server that has loaded an append-only file has no backlog, so a failed copy changes nothing that it reports.
+#[test]
+fn the_old_master_keeps_its_data_if_its_restarted_successor_deletes_its_own_before_a_repair() {
+    let mut desk = filled();
+    desk.kill(3);
+    desk.kill(1);
+    let successor = desk.server(2);
+    (successor.life, successor.follows, successor.history) = (1, Some(1), "own".to_owned());
+    (successor.second, successor.counts, successor.broken_secs) = (None, false, None);
+    successor.fails_copy_late = Some(0);
+    desk.handle(Event::Ended { addr: addr(2) });
+    desk.pass(3_000);
+    assert_eq!((desk.master(), desk.server(2).follows, desk.server(2).keys), (2, None, 0));
+    desk.start(1);
+    desk.pass(30_000);
+    assert_eq!((desk.server(1).follows, desk.server(1).keys), (None, 5_000));
+}
