@@ -79,6 +79,11 @@ impl See<'_> {
         let socket = |addr| self.watches.last_address(addr);
         if !self.is_established_name(name) {
             false
+        } else if socket(name).is_some()
+            && !self.watches.get(name).is_some_and(Watch::was_read_here)
+        {
+            // Its facts came from another node, on whose host the name may lead elsewhere.
+            true
         } else if !to.is_name() {
             // Clients would be given the name, which may still be outdated on their hosts.
             *to == self.record.master && !self.was_moved(name, to) && !self.is_settled(to)
