@@ -85,7 +85,6 @@ soak: deps
 
 # Runs the core in the simulator, once per seed. A failing run is printed and shortened, and can be replayed. Then procedures
 # are interrupted at each step. At last the mutation tests add mistakes on purpose, and the simulator must find each of them.
-# Seed 662 fails at a limit in docs/failover.md: the master changes again before the leader has noticed that its name was moved.
 sim:
 	$(CARGO) run --release -p failover-sim -- --seeds $(SEEDS) --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(LATE_SEEDS) --late-commits --shrink
@@ -96,7 +95,7 @@ sim:
 	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --names listed --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --role-name --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --role-name --names announced --shrink
-	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --role-name --names listed --except 662 --shrink
+	$(CARGO) run --release -p failover-sim -- --seeds $(NAME_SEEDS) --role-name --names listed --shrink
 	ROUNDS=$(ROUNDS) $(CARGO) test --release -p failover-sim --test incidents --test mutations
 
 # Reports the lines of the core that no simulated run reaches. It is slow, and enforces no minimum.
