@@ -196,7 +196,12 @@ fn the_recorded_process_is_not_taken_for_another_server_whoever_feeds_it() {
 /// One server is known by a host name.
 fn with_a_name(port: u16) -> (Desk, Addr) {
     let mut desk = Desk::new();
-    let db = Addr::new("db", port).expect("an address");
+    let db = give_name(&mut desk, "db", port);
+    (desk, db)
+}
+
+fn give_name(desk: &mut Desk, host: &str, port: u16) -> Addr {
+    let db = Addr::new(host, port).expect("an address");
     desk.names.insert(db.clone(), port);
     desk.commit(|entry| {
         let known = entry.instances.remove(&addr(port)).expect("it is an instance");
@@ -207,7 +212,24 @@ fn with_a_name(port: u16) -> (Desk, Addr) {
     });
     desk.pass(5_000);
     assert!(desk.entry().instances[&db].aliases.contains(&addr(port)));
-    (desk, db)
+    db
+}
+
+/// The server would refuse that, and the failover would report a replica that could not be repointed.
+#[test]
+fn the_new_master_is_not_told_to_follow_itself_under_an_outdated_name() {
+    let mut desk = Desk::new();
+    let [_, outdated] = [("a", 2), ("b", 3)].map(|(host, port)| give_name(&mut desk, host, port));
+    for port in [2, 3] {
+        desk.kill(port);
+    }
+    desk.names.insert(outdated.clone(), 2);
+    desk.server(2).life += 1;
+    desk.start(2);
+    assert!(desk.entry().instances.contains_key(&outdated), "the two names stay apart");
+    desk.kill(1);
+    desk.pass(2_000);
+    assert_eq!((desk.master(), told(&desk)), (2, vec![2]), "{:?}", desk.commands);
 }
 
 #[test]

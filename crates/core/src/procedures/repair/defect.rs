@@ -45,6 +45,9 @@ impl Repair {
         let see = plan.see;
         let (known, watch) = (see.record.instances.get(addr)?, see.watches.get(addr)?);
         let Some(facts) = watch.current() else { return self.defect_seen_elsewhere(see, addr) };
+        if see.is_the_master_itself(addr) {
+            return None;
+        }
         if let Some(why) = see.not_ours_because(addr) {
             return Some(Defect::LeaveAlone(why));
         }
@@ -57,7 +60,7 @@ impl Repair {
         }
         let is_copying = || known.copy == Some(FullCopy::Told) && see.follows_recorded(addr, facts);
         self.copy_defect(plan, addr, watch, facts).or_else(|| match facts.follows() {
-            None => of_second_master(see, addr, known, watch),
+            None => Some(of_second_master(see, addr, known, watch)),
             Some(_) if is_copying() => None,
             Some(of) => of_replica(see, addr, of, watch, facts),
         })
@@ -77,20 +80,18 @@ impl Repair {
     }
 }
 
-fn of_second_master(see: &See<'_>, addr: &Addr, known: &Known, watch: &Watch) -> Option<Defect> {
+fn of_second_master(see: &See<'_>, addr: &Addr, known: &Known, watch: &Watch) -> Defect {
     let master = &see.record.master;
-    let (what, by_hand) = if see.is_the_master_itself(addr) {
-        return None;
-    } else if known.abandoned.is_some() && !see.was_promoted_by_hand(addr) {
+    let (what, by_hand) = if known.abandoned.is_some() && !see.was_promoted_by_hand(addr) {
         ("became a master by a promotion that was abandoned", false)
     } else if !known.attached {
         let why = format!("{addr} is a master that was never seen as a member of this group");
-        return Some(Defect::LeaveAlone(why));
+        return Defect::LeaveAlone(why);
     } else if let Some(down) = see.members.stood_in_for(addr) {
-        return Some(Defect::LeaveAlone(format!(
+        return Defect::LeaveAlone(format!(
             "{addr} was made a master by hand, was one while {down} was down, and may have writes that no other instance has: \
              keep them with a forced failover to it, or point it at {master} to drop them"
-        )));
+        ));
     } else if watch.returned() {
         ("came back as a master", false)
     } else if see.members.followed(addr).is_none() {
@@ -100,7 +101,7 @@ fn of_second_master(see: &See<'_>, addr: &Addr, known: &Known, watch: &Watch) ->
         ("was made a master by hand", true)
     };
     let why = format!("{addr} {what}, but {master} is the recorded master");
-    Some(Defect::Repair(Need { kind: Kind::Demotion, why, by_hand }))
+    Defect::Repair(Need { kind: Kind::Demotion, why, by_hand })
 }
 
 /// What is wrong with a replica that follows the address `of`.
