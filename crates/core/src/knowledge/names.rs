@@ -274,3 +274,43 @@ impl GroupEntry {
         self.role_names.insert(name.clone());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::event::{Health, Probed};
+    use crate::instance::Link;
+    use crate::policy::Policy;
+    use crate::sample::{addr, at, master, replica, watches, with_see};
+
+    fn answered(socket: u16, facts: Facts) -> Watch {
+        let (policy, socket) = (Policy::default(), Arc::new(addr(socket)));
+        let mut watch = Watch::new(at(0), &socket, &policy);
+        let (seq, _) = watch.due(at(0), &policy).expect("asked");
+        let facts = Some(Box::new(facts));
+        let reply = Probed::Replied { health: Health::Fine, facts, socket: Some(socket) };
+        watch.probed(at(1), seq, reply, &policy);
+        watch
+    }
+
+    /// The server of the name would leave the group, and could stay a second master.
+    #[test]
+    fn a_name_is_joined_with_an_address_only_if_this_node_has_reached_that_server_under_it() {
+        let name = Addr::new("db", 1).expect("an address");
+        let mut entry = GroupEntry::new(addr(3));
+        entry.instances.insert(name.clone(), Known { was_master: true, ..Known::default() });
+        entry.instances.insert(addr(2), Known::default());
+        let second = |ms| replica(at(ms), &addr(3), Link::Up { last_io_secs: 0 });
+        let stays_apart = |named| {
+            let watches = watches([(name.clone(), named), (addr(2), answered(2, second(0)))]);
+            let look = |see: &See<'_>| see.must_stay_apart(&name, &addr(2));
+            with_see(at(10), &entry, &watches, &Policy::default(), look)
+        };
+        assert!(!stays_apart(answered(2, second(0))));
+        let mut commanded_by_other_node = answered(1, master(at(0)));
+        commanded_by_other_node.read(at(5), second(5));
+        assert!(stays_apart(commanded_by_other_node));
+    }
+}

@@ -50,6 +50,7 @@ pub(crate) struct Server {
     /// Its master lists it even without a link.
     pub(crate) is_listed: bool,
     pub(crate) history: String,
+    pub(crate) keys: u64,
     /// `None`: it has no such setting.
     pub(crate) set: Option<MinReplicas>,
     /// The setting in its configuration file; `None` if it cannot write one.
@@ -119,6 +120,7 @@ impl Desk {
             links: true,
             is_listed: false,
             history: "h0".to_owned(),
+            keys: 10,
             set: Some(FORMER),
             file: Some(FORMER),
             fence_refusal: None,
@@ -280,7 +282,7 @@ impl Desk {
             memory: None,
             is_clustered: false,
             backlog_from: None,
-            keys: Some(10),
+            keys: Some(server.keys),
             fence: server
                 .set
                 .map(|set| Fence { set, online: u32::try_from(online.len()).expect("few") }),

@@ -5,6 +5,7 @@ mod desk;
 mod lost_replicas;
 mod removal;
 mod settings;
+mod strangers;
 #[path = "../common/timers.rs"]
 mod timers;
 

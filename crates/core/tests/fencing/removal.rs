@@ -146,3 +146,14 @@ fn one_request_cannot_replace_a_fenced_group_with_another_of_the_same_name() {
     assert_eq!(desk.ask(Request::Replace(vec![spec])), Answer::Done);
     assert_eq!(desk.master(), 9);
 }
+
+#[test]
+fn a_removal_waits_for_the_result_of_each_command() {
+    let mut desk = Desk::fenced(2);
+    desk.unheard = true;
+    desk.handle(Event::Request { id: 2, request: Request::Remove(vec![group().to_string()]) });
+    desk.pass(50);
+    assert_eq!(desk.fences(), [(1, FORMER)]);
+    desk.pass(60_000);
+    assert_eq!((desk.entry_is_there(), desk.settings()), (false, vec![FORMER; 3]));
+}

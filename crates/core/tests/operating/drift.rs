@@ -432,6 +432,23 @@ fn a_second_master_that_answers_late_is_reported_without_interruption() {
 }
 
 #[test]
+fn a_master_made_by_hand_is_no_longer_protected_when_it_has_restarted_empty() {
+    let mut desk = Desk::new();
+    desk.now = desk.now + Duration::from_secs(60);
+    desk.promote_by_hand(2);
+    (desk.server(2).second_offset, desk.server(2).offset) = (Some(100), 600);
+    let master = desk.server(1);
+    (master.life, master.history, master.offset) = (1, "restarted".to_owned(), 0);
+    desk.pass(30_000);
+    assert!(why(&desk).contains("may have writes"), "{}", why(&desk));
+    let emptied = desk.server(2);
+    (emptied.life, emptied.history, emptied.second) = (1, "empty".to_owned(), None);
+    (emptied.offset, emptied.keys) = (0, 0);
+    desk.pass(5_000);
+    assert_eq!(desk.servers[&2].follows, Some(1), "{}", why(&desk));
+}
+
+#[test]
 fn a_master_made_by_hand_keeps_its_writes_if_the_recorded_one_restarted_unseen() {
     for (restarts, written, is_kept) in
         [(1, 500, true), (3, 500, true), (1, 0, false), (0, 500, false)]

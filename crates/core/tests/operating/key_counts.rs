@@ -205,3 +205,19 @@ fn an_old_master_follows_a_replica_that_was_far_behind_when_it_was_promoted() {
     desk.pass(5_000);
     assert_eq!((desk.server(1).follows, desk.server(2).keys), (Some(2), MANY / 10));
 }
+
+/// An old master that has loaded an append-only file has a new history, like any other server.
+#[test]
+fn an_old_master_with_many_keys_is_overwritten_only_if_the_group_has_grown_since_its_last_count() {
+    for (keys_of_group, follows) in [(10, None), (MANY, Some(2))] {
+        let mut desk = Desk::new();
+        desk.counting_always = false;
+        desk.kill(1);
+        desk.pass(3_000);
+        desk.server(2).keys = keys_of_group;
+        let old = desk.server(1);
+        (old.life, old.history, old.keys) = (1, "from its log".to_owned(), 500);
+        desk.start(1);
+        assert_eq!(desk.servers[&1].follows, follows, "{:?}", desk.view().diagnosis);
+    }
+}

@@ -39,6 +39,19 @@ fn names_that_both_led_to_the_wrong_replica_stay_two_instances() {
 }
 
 #[test]
+fn a_replica_keeps_its_name_although_that_led_to_the_restarted_master_for_a_while() {
+    let mut desk = group_of_three();
+    desk.stop(&[2]);
+    desk.start("a", 2, listing(&["c"]));
+    desk.histories.insert(ip(2), "a");
+    desk.stop(&[1]);
+    desk.start("b", 4, replica_of_name("a"));
+    desk.histories.insert(ip(4), "a");
+    desk.pass(5000);
+    assert_eq!(desk.hosts(), ["a 10.0.0.2", "b 10.0.0.4", "c 10.0.0.3"]);
+}
+
+#[test]
 fn a_master_whose_name_is_moved_to_a_named_replica_stays_the_master() {
     let mut desk = group_of_three();
     desk.sockets.insert(on_host("a"), ip(2));

@@ -79,6 +79,8 @@ pub(crate) struct Desk {
     /// The leader dies right after the commit that begins this phase.
     pub(crate) dies_at: Option<Phase>,
     pub(crate) dead: bool,
+    /// The broker loses the next proposal that begins this phase.
+    pub(crate) loses: Option<Phase>,
     pub(crate) answers: Vec<Answer>,
 }
 
@@ -138,6 +140,7 @@ impl Desk {
             notices: Vec::new(),
             dies_at: None,
             dead: false,
+            loses: None,
             answers: Vec::new(),
         };
         desk.handle(Event::Voters(vec![NodeId::new("a")]));
@@ -253,8 +256,13 @@ impl Desk {
 
     /// Another server with other data, which follows `of`, has this address from now on.
     pub(crate) fn give_away(&mut self, port: u16, of: Option<u16>) {
+        self.give_away_with(port, of, 1_000);
+    }
+
+    /// The same, with this many keys.
+    pub(crate) fn give_away_with(&mut self, port: u16, of: Option<u16>, keys: u64) {
         let server = self.server(port);
-        (server.run_id, server.history, server.keys, server.of) = (1, "foreign", 1_000, of);
+        (server.run_id, server.history, server.keys, server.of) = (1, "foreign", keys, of);
         self.handle(Event::Ended { addr: addr(port) });
     }
 
@@ -343,6 +351,11 @@ impl Timers for Desk {
                         .iter()
                         .find_map(|change| change.entry.as_ref()?.saga.as_ref())
                         .map(|saga| saga.phase);
+                    if self.loses.take_if(|lost| Some(*lost) == phase).is_some() {
+                        let why = "the quorum is lost for a moment".to_owned();
+                        self.fleet.handle(self.now, Event::NotCommitted { id, why });
+                        continue;
+                    }
                     self.dead = phase.is_some() && phase == self.dies_at;
                     self.fleet.handle(self.now, Event::Committed { id: Some(id), changes });
                 }

@@ -269,7 +269,8 @@ fn a_switchover_has_failed_only_if_the_old_master_has_copied_a_candidate_with_le
 
 #[test]
 fn another_server_at_the_address_of_a_replica_that_waits_for_its_turn_is_not_repointed() {
-    for of in [None, Some(FOREIGN)] {
+    // Many keys protect it, whoever it belongs to. With few, only its history does.
+    for (of, keys) in [(None, 1_000), (Some(FOREIGN), 1_000), (None, 5), (Some(FOREIGN), 5)] {
         let mut desk = Desk::new();
         desk.dies_at = Some(Phase::Promoted);
         desk.switch_over(None, false);
@@ -280,10 +281,10 @@ fn another_server_at_the_address_of_a_replica_that_waits_for_its_turn_is_not_rep
         desk.succeed();
         desk.pass(100);
         assert_eq!(desk.told, [("unpause", MASTER), ("follow", MASTER)]);
-        desk.give_away(OTHER, of);
+        desk.give_away_with(OTHER, of, keys);
         desk.pass(70_000);
         assert_eq!(desk.newest().outcome, Outcome::Done);
-        assert!(!desk.told.contains(&("follow", OTHER)), "{of:?}: {:?}", desk.told);
+        assert!(!desk.told.contains(&("follow", OTHER)), "{of:?}, {keys}: {:?}", desk.told);
     }
 }
 
@@ -343,4 +344,18 @@ fn a_silent_master_that_answers_a_command_is_probed_at_once() {
     assert_eq!(desk.view().diagnosis.name, "Healthy");
     let master = desk.view().instances.into_iter().find(|it| it.addr == addr(MASTER));
     assert_eq!(master.expect("it is listed").views[0].how, How::Replied);
+}
+
+#[test]
+fn a_promotion_that_may_still_happen_is_remembered_if_the_proposal_to_undo_it_is_lost() {
+    let mut desk = Desk::new();
+    desk.loses = Some(Phase::Undoing);
+    desk.manners.insert(("promote", REPLICA), Manner::Ignore);
+    desk.switch_over(None, false);
+    desk.server(REPLICA).silent = true;
+    desk.pass(20_000);
+    let entry = desk.fleet.record().entry(&group()).expect("it is recorded");
+    let abandoned = entry.instances[&addr(REPLICA)].abandoned;
+    assert_eq!((desk.loses, abandoned, entry.epoch), (None, Some(1), 2));
+    assert_eq!(desk.servers[&MASTER].of, None);
 }

@@ -163,3 +163,15 @@ fn an_answer_without_the_memory_usage_is_no_change_of_the_server() {
     desk.pass(3_000);
     assert_eq!(desk.fleet.take_changed().len(), 0);
 }
+
+#[test]
+fn a_master_is_reported_as_full_only_above_its_limit_and_if_it_evicts_nothing() {
+    for (used, evicts, diagnosis) in
+        [(500, false, "Healthy"), (2_000, true, "Healthy"), (2_000, false, "MasterMisconfigured")]
+    {
+        let mut desk = Desk::new();
+        desk.server(MASTER).memory = Some(Memory { used, max: 1_000, evicts });
+        desk.pass(3_000);
+        assert_eq!(desk.view().diagnosis.name, diagnosis, "{used} bytes, evicts: {evicts}");
+    }
+}

@@ -542,6 +542,8 @@ fn another_location_is_refused_or_comes_last_when_both_are_known() {
     case.policy.across_locations = AcrossLocations::Deny;
     assert_eq!(case.chosen(), Some(3));
     assert!(case.refusal(2).contains("is at the location west"), "{}", case.refusal(2));
+    case.set(1, at_place("west"));
+    assert_eq!(case.chosen(), Some(2), "it is at the master's location");
     case.policy.instances.remove(&addr(1));
     assert_eq!(case.chosen(), Some(2));
 }
