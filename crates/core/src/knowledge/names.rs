@@ -77,12 +77,11 @@ impl See<'_> {
         let (name, to) = if self.is_established_name(one) { (one, other) } else { (other, one) };
         let both = self.watches.serving(name).zip(self.watches.serving(to));
         let socket = |addr| self.watches.last_address(addr);
+        // Facts that came from another node may be of another server, because names can lead elsewhere on its host.
+        let was_read_here = |addr| self.watches.get(addr).is_some_and(Watch::was_read_here);
         if !self.is_established_name(name) {
             false
-        } else if socket(name).is_some()
-            && !self.watches.get(name).is_some_and(Watch::was_read_here)
-        {
-            // Its facts came from another node, on whose host the name may lead elsewhere.
+        } else if socket(name).is_some() && !was_read_here(name) {
             true
         } else if !to.is_name() {
             // Clients would be given the name, which may still be outdated on their hosts.
@@ -93,7 +92,7 @@ impl See<'_> {
         } else if !self.is_established_name(to) {
             false
         } else if socket(name) != socket(to) {
-            !both.is_some_and(|(watch, there)| watch.was_read_here() && there.was_read_here())
+            !was_read_here(to)
         } else {
             // One of them may be outdated.
             !self.was_moved(name, to) && !self.was_moved(to, name)

@@ -215,7 +215,7 @@ impl See<'_> {
         if same_process(new.facts, theirs) || is_copy(new.facts, theirs) {
             return Compared::NoMore;
         }
-        let count = other.keys_since(since).filter(|_| theirs.asked_at >= since);
+        let count = other.keys_since(since);
         if count.is_none() && new.is_asking {
             return Compared::Asked;
         }

@@ -109,9 +109,7 @@ impl Watch {
 
     /// Whether the instance currently replies and is usable.
     pub fn serves(&self) -> bool {
-        self.trouble.is_none()
-            && self.last_reply.is_some()
-            && matches!(self.how, How::Replied | How::Misconf)
+        self.trouble.is_none() && matches!(self.how, How::Replied | How::Misconf)
     }
 
     /// The last facts, if the instance still [serves](Self::serves).

@@ -51,7 +51,7 @@ impl Outage {
 
     /// The host refused a connection. Returns whether that is new.
     pub(super) fn note_refused(&mut self, now: Time) -> bool {
-        let known = self.refused.is_some() && !self.unproven && self.away;
+        let known = self.refused.is_some() && !self.unproven;
         self.refused.get_or_insert(now);
         (self.unproven, self.away, self.tried_fresh) = (false, true, true);
         !known
