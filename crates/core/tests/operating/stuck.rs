@@ -69,6 +69,26 @@ fn a_repair_fails_if_the_server_accepts_its_command_and_keeps_its_role() {
     }
 }
 
+#[test]
+fn a_repair_fails_if_a_replica_accepts_its_command_and_keeps_its_master() {
+    let mut desk = Desk::new();
+    desk.server(3).mood = Mood::Refuses;
+    desk.kill(1);
+    desk.pass(3_000);
+    desk.commands.clear();
+    desk.server(3).ignores_commands = true;
+    desk.start(3);
+    desk.pass(60_000);
+    assert!((1..15).contains(&desk.commands.len()), "{} commands", desk.commands.len());
+    for repair in desk.of_kind(Kind::Repair) {
+        let is_explained = repair.reason.contains("it follows another server");
+        assert!(repair.outcome == Outcome::Failed && is_explained, "{repair:?}");
+    }
+    desk.server(3).ignores_commands = false;
+    desk.pass(61_000);
+    assert_eq!(desk.servers[&3].follows, Some(2));
+}
+
 /// The master is dead, and the only candidate does not obey its promotion.
 fn with_a_stuck_candidate() -> Desk {
     let mut desk = Desk::new();

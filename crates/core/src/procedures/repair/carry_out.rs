@@ -109,15 +109,7 @@ impl Repair {
                 if note_parted(plan, target, &facts) {
                     return self.stop(plan);
                 }
-                let end = match *target == see.record.master {
-                    true if !facts.takes_writes() => {
-                        Err("it is still a replica after it was made a master again")
-                    }
-                    false if facts.is_master() => {
-                        Err("it is still a master after it was told to follow")
-                    }
-                    true | false => Ok(Some((&*facts, &*warnings))),
-                };
+                let end = check_result(see, target, &facts).map(|()| Some((&*facts, &*warnings)));
                 self.end(plan, target, end.map_err(str::to_owned));
             }
             CommandResult::NotSent(why) => {
@@ -209,6 +201,22 @@ impl Repair {
         entry.drifts_undone.pop_if(|at| *at >= history.started_at);
         history.add_reason(&format!("the repair failed: {why}"));
         Some((entry, history))
+    }
+}
+
+/// Checks what an instance reports with the result of its command. Only a failed repair delays the next one.
+fn check_result(see: &See<'_>, target: &Addr, facts: &Facts) -> Result<(), &'static str> {
+    // A demotion has succeeded when the writes have stopped.
+    let is_repoint = see.record.saga.as_ref().is_some_and(|saga| saga.history.kind == Kind::Repair);
+    match *target == see.record.master {
+        true if !facts.takes_writes() => {
+            Err("it is still a replica after it was made a master again")
+        }
+        false if facts.is_master() => Err("it is still a master after it was told to follow"),
+        false if is_repoint && !see.follows_recorded(target, facts) => {
+            Err("it follows another server after it was told to follow the master")
+        }
+        true | false => Ok(()),
     }
 }
 
