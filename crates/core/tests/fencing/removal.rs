@@ -69,6 +69,7 @@ fn an_instance_that_cannot_be_reached_when_its_group_is_removed_is_named() {
     desk.pass(12_000);
     assert!(!desk.entry_is_there());
     assert_eq!(desk.settings(), [FORMER, FORMER, ON]);
+    assert_eq!(desk.fences(), [(1, FORMER), (2, FORMER)], "it gets no commands while it is down");
     let named = |told: &&String| told.contains(&format!("{} could not be reached", addr(3)));
     let told: Vec<&String> = desk.told.iter().filter(named).collect();
     assert!(told.len() == 1 && told[0].contains("remains 1, and was 0"), "{:?}", desk.told);
