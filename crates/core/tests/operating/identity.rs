@@ -227,9 +227,12 @@ fn the_new_master_is_not_told_to_follow_itself_under_an_outdated_name() {
     desk.server(2).life += 1;
     desk.start(2);
     assert!(desk.entry().instances.contains_key(&outdated), "the two names stay apart");
+    desk.told.clear();
     desk.kill(1);
     desk.pass(2_000);
     assert_eq!((desk.master(), told(&desk)), (2, vec![2]), "{:?}", desk.commands);
+    let wrong = What::Diagnosed { name: "ReplicaOfWrongMaster".to_owned(), healthy: false };
+    assert!(!desk.told.contains(&wrong), "the last reading under that name is outdated");
 }
 
 #[test]

@@ -21,11 +21,10 @@ impl See<'_> {
         let counts = |watch: &Watch| watch.serves() || is_reported && watch.is_in_doubt();
         let others = || {
             self.others()
+                .filter(|(addr, _)| !self.is_the_master_itself(addr))
                 .filter_map(|(addr, watch)| Some((addr, watch.facts().filter(|_| counts(watch))?)))
         };
-        if let Some((addr, _)) =
-            others().find(|(addr, facts)| facts.takes_writes() && !self.is_the_master_itself(addr))
-        {
+        if let Some((addr, _)) = others().find(|(_, facts)| facts.takes_writes()) {
             let why = format!("{addr} is a master, in addition to the recorded master {master}");
             return Some((Diagnosis::TwoMasters, why));
         }
