@@ -13,7 +13,7 @@ pub(crate) trait Timers {
     /// Carries out the actions of the fleet until it has none left.
     fn drain(&mut self);
 
-    /// Fires every timer of the next `ms` milliseconds at its time, and wakes the fleet once more at the end.
+    /// Fires every timer of the next `ms` milliseconds at its time.
     fn pass(&mut self, ms: u64) {
         let end = *self.fleet_and_now().1 + Duration::from_millis(ms);
         let mut rounds = 0;
@@ -25,9 +25,6 @@ pub(crate) trait Timers {
             fleet.handle_timeout(*now);
             self.drain();
         }
-        let (fleet, now) = self.fleet_and_now();
-        *now = end;
-        fleet.handle_timeout(end);
-        self.drain();
+        *self.fleet_and_now().1 = end;
     }
 }

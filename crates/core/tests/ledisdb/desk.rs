@@ -14,6 +14,8 @@ pub(crate) use failover_core::record::{Change, FullCopy, GroupEntry, HistoryEntr
 pub(crate) use failover_core::time::Time;
 pub(crate) use failover_core::view::GroupView;
 
+pub(crate) use crate::timers::Timers;
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Mood {
     Serves,
@@ -159,80 +161,6 @@ impl Desk {
     pub(crate) fn handle(&mut self, event: Event) {
         self.fleet.handle(self.now, event);
         self.drain();
-    }
-
-    pub(crate) fn pass(&mut self, ms: u64) {
-        let end = self.now + Duration::from_millis(ms);
-        while let Some(at) = self.fleet.poll_timeout().filter(|at| *at <= end) {
-            self.now = self.now.max(at);
-            self.fleet.handle_timeout(self.now);
-            self.drain();
-        }
-        self.now = end;
-    }
-
-    fn drain(&mut self) {
-        let mut rounds = 0;
-        while let Some(action) = self.fleet.poll() {
-            rounds += 1;
-            assert!(rounds < 10_000, "it never comes to rest: {action:?}");
-            let event = match action {
-                Action::Propose { id, changes, .. } => Event::Committed { id: Some(id), changes },
-                Action::Probe { addr, fresh, seq, .. } => {
-                    let outcome = match self.servers[&addr.port()].mood {
-                        Mood::Serves => Probed::Replied {
-                            health: Health::Fine,
-                            facts: Some(Box::new(Facts {
-                                run_id: self.servers[&addr.port()].mark.map(Into::into),
-                                ..self.facts(addr.port())
-                            })),
-                            socket: None,
-                        },
-                        Mood::ShutsOut => Probed::Replied {
-                            health: Health::Auth("WRONGPASS".to_owned()),
-                            facts: None,
-                            socket: None,
-                        },
-                        Mood::Refuses => Probed::Refused,
-                        Mood::Unreachable => Probed::Unreachable("no route".to_owned()),
-                        Mood::Hangs if fresh => {
-                            self.fleet.handle(self.now, Event::Accepted { addr });
-                            continue;
-                        }
-                        Mood::Hangs | Mood::JustCutOff => continue,
-                    };
-                    Event::Probed { addr, seq, outcome }
-                }
-                Action::Command { addr, command, .. }
-                    if self.servers[&addr.port()].mood == Mood::JustCutOff =>
-                {
-                    self.commands.push((addr.port(), *command));
-                    continue;
-                }
-                Action::Command { group, id, addr, command, .. } => {
-                    let result = self.obey(addr.port(), &command);
-                    let end = Event::Commanded { group, id, result };
-                    if *command != Command::Snapshot {
-                        self.commands.push((addr.port(), *command));
-                    } else if let Some(slow) = &mut self.slow_snapshots {
-                        slow.push(end);
-                        continue;
-                    }
-                    end
-                }
-                Action::Vet { group, id, .. } => Event::Vetted { group, id, veto: None },
-                Action::Publish(notice) => {
-                    self.log.push(notice.sentence);
-                    continue;
-                }
-                Action::Answer { .. }
-                | Action::Tell { .. }
-                | Action::AskPeer { .. }
-                | Action::Hint { .. }
-                | Action::Forget { .. } => continue,
-            };
-            self.fleet.handle(self.now, event);
-        }
     }
 
     pub(crate) fn server(&mut self, port: u16) -> &mut Server {
@@ -424,6 +352,76 @@ impl Desk {
             commands.filter(|(to, _)| *to == port).map(|(_, command)| word(command)).collect();
         self.commands.retain(|(to, _)| *to != port);
         told
+    }
+}
+
+impl Timers for Desk {
+    fn fleet_and_now(&mut self) -> (&mut Fleet, &mut Time) {
+        (&mut self.fleet, &mut self.now)
+    }
+
+    fn drain(&mut self) {
+        let mut rounds = 0;
+        while let Some(action) = self.fleet.poll() {
+            rounds += 1;
+            assert!(rounds < 10_000, "it never comes to rest: {action:?}");
+            let event = match action {
+                Action::Propose { id, changes, .. } => Event::Committed { id: Some(id), changes },
+                Action::Probe { addr, fresh, seq, .. } => {
+                    let outcome = match self.servers[&addr.port()].mood {
+                        Mood::Serves => Probed::Replied {
+                            health: Health::Fine,
+                            facts: Some(Box::new(Facts {
+                                run_id: self.servers[&addr.port()].mark.map(Into::into),
+                                ..self.facts(addr.port())
+                            })),
+                            socket: None,
+                        },
+                        Mood::ShutsOut => Probed::Replied {
+                            health: Health::Auth("WRONGPASS".to_owned()),
+                            facts: None,
+                            socket: None,
+                        },
+                        Mood::Refuses => Probed::Refused,
+                        Mood::Unreachable => Probed::Unreachable("no route".to_owned()),
+                        Mood::Hangs if fresh => {
+                            self.fleet.handle(self.now, Event::Accepted { addr });
+                            continue;
+                        }
+                        Mood::Hangs | Mood::JustCutOff => continue,
+                    };
+                    Event::Probed { addr, seq, outcome }
+                }
+                Action::Command { addr, command, .. }
+                    if self.servers[&addr.port()].mood == Mood::JustCutOff =>
+                {
+                    self.commands.push((addr.port(), *command));
+                    continue;
+                }
+                Action::Command { group, id, addr, command, .. } => {
+                    let result = self.obey(addr.port(), &command);
+                    let end = Event::Commanded { group, id, result };
+                    if *command != Command::Snapshot {
+                        self.commands.push((addr.port(), *command));
+                    } else if let Some(slow) = &mut self.slow_snapshots {
+                        slow.push(end);
+                        continue;
+                    }
+                    end
+                }
+                Action::Vet { group, id, .. } => Event::Vetted { group, id, veto: None },
+                Action::Publish(notice) => {
+                    self.log.push(notice.sentence);
+                    continue;
+                }
+                Action::Answer { .. }
+                | Action::Tell { .. }
+                | Action::AskPeer { .. }
+                | Action::Hint { .. }
+                | Action::Forget { .. } => continue,
+            };
+            self.fleet.handle(self.now, event);
+        }
     }
 }
 

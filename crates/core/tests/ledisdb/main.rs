@@ -9,3 +9,5 @@ mod failovers;
 mod links;
 mod roles;
 mod switchovers;
+#[path = "../common/timers.rs"]
+mod timers;

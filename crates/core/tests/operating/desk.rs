@@ -21,6 +21,8 @@ pub(crate) use failover_core::record::{
 pub(crate) use failover_core::time::Time;
 pub(crate) use failover_core::view::{GroupView, How, StatusView};
 
+pub(crate) use crate::timers::Timers;
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Mood {
     Serves,
@@ -181,105 +183,6 @@ impl Desk {
     pub(crate) fn ask(&mut self, request: Request) -> Answer {
         self.handle(Event::Request { id: 1, request });
         self.answers.pop().expect("an answer")
-    }
-
-    pub(crate) fn pass(&mut self, ms: u64) {
-        let end = self.now + Duration::from_millis(ms);
-        while let Some(at) = self.fleet.poll_timeout().filter(|at| *at <= end) {
-            self.now = self.now.max(at);
-            self.fleet.handle_timeout(self.now);
-            self.drain();
-        }
-        self.now = end;
-    }
-
-    pub(crate) fn drain(&mut self) {
-        let mut rounds = 0;
-        while let Some(action) = self.fleet.poll() {
-            rounds += 1;
-            assert!(rounds < 10_000, "it never comes to rest: {action:?}");
-            let event = match action {
-                Action::Propose { id, .. } if !self.committing => {
-                    Event::NotCommitted { id, why: "the quorum is lost".to_owned() }
-                }
-                Action::Propose { id, changes, .. } => Event::Committed { id: Some(id), changes },
-                Action::Probe { addr, seq, fresh: true, .. }
-                    if self.servers[&self.led_to(&addr)].mood == Mood::Silent =>
-                {
-                    self.unanswered.entry(self.led_to(&addr)).or_insert((seq, self.now));
-                    Event::Accepted { addr }
-                }
-                Action::Probe { addr, seq, fresh, .. } => {
-                    let port = self.led_to(&addr);
-                    let Some(mut outcome) = self.probe(port) else {
-                        self.unanswered.entry(port).or_insert((seq, self.now));
-                        continue;
-                    };
-                    if let Probed::Replied { socket, .. } = &mut outcome
-                        && self.names.contains_key(&addr)
-                    {
-                        *socket = Some(Arc::new(self::addr(port)));
-                    }
-                    if let Probed::Replied { facts: Some(facts), .. } = &mut outcome
-                        && !(fresh || self.counting_always)
-                    {
-                        facts.keys = None;
-                    }
-                    Event::Probed { addr, seq, outcome }
-                }
-                Action::Command { group, id, addr, run_id, command, .. } => {
-                    let port = self.led_to(&addr);
-                    let server = self.server(port);
-                    server.life += u32::from(std::mem::take(&mut server.replaced_when_told));
-                    server.offset += std::mem::take(&mut server.written_when_told);
-                    let run_id = if let Command::Promote { run_id, .. } = &*command {
-                        run_id.clone()
-                    } else {
-                        run_id
-                    };
-                    if run_id.is_some() && run_id != self.facts(port).run_id {
-                        let result = CommandResult::Refused("it is another process".to_owned());
-                        self.fleet.handle(self.now, Event::Commanded { group, id, result });
-                        continue;
-                    }
-                    let mut result = self.obey(port, &command);
-                    if let CommandResult::Done { facts, .. } = &mut result
-                        && !self.counting_always
-                    {
-                        facts.keys = None;
-                    }
-                    self.commands.push((port, *command));
-                    Event::Commanded { group, id, result }
-                }
-                Action::Vet { group, id, .. } => {
-                    if let Some(unvetted) = &mut self.unvetted {
-                        unvetted.push(id);
-                        continue;
-                    }
-                    Event::Vetted { group, id, veto: None }
-                }
-                Action::Answer { answer, .. } => {
-                    self.answers.push(answer);
-                    continue;
-                }
-                Action::Tell { group, occurrence, .. } => {
-                    let number = occurrence.number;
-                    self.hooks_told.push(*occurrence);
-                    if !self.hooks_answer {
-                        continue;
-                    }
-                    Event::Told { group, number, hook: None }
-                }
-                Action::Publish(notice) => {
-                    self.told.push(notice.what);
-                    continue;
-                }
-                Action::Hint { .. } if self.fleet.leadership().token().is_none() => continue,
-                Action::AskPeer { .. } | Action::Hint { .. } => panic!("there is no other node"),
-                Action::Forget { .. } => continue,
-            };
-            self.fleet.handle(self.now, event);
-        }
     }
 
     fn led_to(&self, addr: &Addr) -> u16 {
@@ -497,6 +400,101 @@ impl Desk {
         assert_eq!(self.ask(Request::Resume(group())), Answer::Done);
         self.pass(1000);
         assert_eq!(self.entry().status, Status::Active);
+    }
+}
+
+impl Timers for Desk {
+    fn fleet_and_now(&mut self) -> (&mut Fleet, &mut Time) {
+        (&mut self.fleet, &mut self.now)
+    }
+
+    fn drain(&mut self) {
+        let mut rounds = 0;
+        while let Some(action) = self.fleet.poll() {
+            rounds += 1;
+            assert!(rounds < 10_000, "it never comes to rest: {action:?}");
+            let event = match action {
+                Action::Propose { id, .. } if !self.committing => {
+                    Event::NotCommitted { id, why: "the quorum is lost".to_owned() }
+                }
+                Action::Propose { id, changes, .. } => Event::Committed { id: Some(id), changes },
+                Action::Probe { addr, seq, fresh: true, .. }
+                    if self.servers[&self.led_to(&addr)].mood == Mood::Silent =>
+                {
+                    self.unanswered.entry(self.led_to(&addr)).or_insert((seq, self.now));
+                    Event::Accepted { addr }
+                }
+                Action::Probe { addr, seq, fresh, .. } => {
+                    let port = self.led_to(&addr);
+                    let Some(mut outcome) = self.probe(port) else {
+                        self.unanswered.entry(port).or_insert((seq, self.now));
+                        continue;
+                    };
+                    if let Probed::Replied { socket, .. } = &mut outcome
+                        && self.names.contains_key(&addr)
+                    {
+                        *socket = Some(Arc::new(self::addr(port)));
+                    }
+                    if let Probed::Replied { facts: Some(facts), .. } = &mut outcome
+                        && !(fresh || self.counting_always)
+                    {
+                        facts.keys = None;
+                    }
+                    Event::Probed { addr, seq, outcome }
+                }
+                Action::Command { group, id, addr, run_id, command, .. } => {
+                    let port = self.led_to(&addr);
+                    let server = self.server(port);
+                    server.life += u32::from(std::mem::take(&mut server.replaced_when_told));
+                    server.offset += std::mem::take(&mut server.written_when_told);
+                    let run_id = if let Command::Promote { run_id, .. } = &*command {
+                        run_id.clone()
+                    } else {
+                        run_id
+                    };
+                    if run_id.is_some() && run_id != self.facts(port).run_id {
+                        let result = CommandResult::Refused("it is another process".to_owned());
+                        self.fleet.handle(self.now, Event::Commanded { group, id, result });
+                        continue;
+                    }
+                    let mut result = self.obey(port, &command);
+                    if let CommandResult::Done { facts, .. } = &mut result
+                        && !self.counting_always
+                    {
+                        facts.keys = None;
+                    }
+                    self.commands.push((port, *command));
+                    Event::Commanded { group, id, result }
+                }
+                Action::Vet { group, id, .. } => {
+                    if let Some(unvetted) = &mut self.unvetted {
+                        unvetted.push(id);
+                        continue;
+                    }
+                    Event::Vetted { group, id, veto: None }
+                }
+                Action::Answer { answer, .. } => {
+                    self.answers.push(answer);
+                    continue;
+                }
+                Action::Tell { group, occurrence, .. } => {
+                    let number = occurrence.number;
+                    self.hooks_told.push(*occurrence);
+                    if !self.hooks_answer {
+                        continue;
+                    }
+                    Event::Told { group, number, hook: None }
+                }
+                Action::Publish(notice) => {
+                    self.told.push(notice.what);
+                    continue;
+                }
+                Action::Hint { .. } if self.fleet.leadership().token().is_none() => continue,
+                Action::AskPeer { .. } | Action::Hint { .. } => panic!("there is no other node"),
+                Action::Forget { .. } => continue,
+            };
+            self.fleet.handle(self.now, event);
+        }
     }
 }
 

@@ -18,3 +18,5 @@ mod reports;
 mod settings;
 mod stuck;
 mod swapped;
+#[path = "../common/timers.rs"]
+mod timers;

@@ -17,6 +17,8 @@ pub(crate) use failover_core::policy::{
 pub(crate) use failover_core::record::{Change, GroupEntry, Known};
 pub(crate) use failover_core::time::Time;
 
+pub(crate) use crate::timers::Timers;
+
 /// A fleet on a single node, and servers that answer at once.
 pub(crate) struct Desk {
     pub(crate) fleet: Fleet,
@@ -143,52 +145,6 @@ impl Desk {
         self.handle(Event::Committed { id: None, changes: vec![change] });
     }
 
-    fn drain(&mut self) {
-        loop {
-            let Some(action) = self.fleet.poll() else {
-                if self.holds_proposals || self.proposed.is_empty() {
-                    return;
-                }
-                for event in std::mem::take(&mut self.proposed) {
-                    self.fleet.handle(self.now, event);
-                }
-                continue;
-            };
-            match action {
-                Action::Propose { id, changes, .. }
-                    if self.loses.take_if(|about| changes[0].what.contains(*about)).is_some() =>
-                {
-                    let why = "the quorum is lost for a moment".to_owned();
-                    self.now = self.now + Duration::from_millis(1);
-                    self.proposed.push(Event::NotCommitted { id, why });
-                }
-                Action::Propose { id, changes, .. } => {
-                    self.proposed.push(Event::Committed { id: Some(id), changes });
-                }
-                Action::Probe { group, addr, seq, .. } => self.answer_probe(&group, addr, seq),
-                Action::Answer { answer, .. } => self.answers.push(answer),
-                Action::Command { addr, command, .. }
-                    if matches!(&*command, Command::Follow { master, .. }
-                        if self.may_follow.as_ref() == Some(master) && addr != *master) =>
-                {
-                    self.repointed.insert(addr);
-                }
-                Action::Command { ref addr, .. } => match &mut self.commanded {
-                    Some(commanded) => commanded.push(addr.port()),
-                    None => panic!("nothing is to be changed here: {action:?}"),
-                },
-                Action::Vet { group, id, .. } => {
-                    self.fleet.handle(self.now, Event::Vetted { group, id, veto: None });
-                }
-                Action::AskPeer { .. } | Action::Hint { .. } => {
-                    assert!(self.has_silent_peers, "there is no other node");
-                }
-                Action::Publish(notice) => self.notices.push(*notice),
-                Action::Tell { .. } | Action::Forget { .. } => {}
-            }
-        }
-    }
-
     fn answer_probe(&mut self, group: &GroupName, addr: Addr, seq: u64) {
         let socket = self.sockets.get(&addr).unwrap_or(&addr);
         let server = if self.servers.contains_key(&addr) { &addr } else { socket };
@@ -237,16 +193,6 @@ impl Desk {
         self.fleet.handle(self.now, Event::Probed { addr, seq, outcome });
     }
 
-    pub(crate) fn pass(&mut self, ms: u64) {
-        let end = Time::from_millis(self.now.as_millis() + ms);
-        while let Some(at) = self.fleet.poll_timeout().filter(|at| *at <= end) {
-            self.now = self.now.max(at);
-            self.fleet.handle_timeout(self.now);
-            self.drain();
-        }
-        self.now = end;
-    }
-
     /// Every group with its recorded master and its instances.
     pub(crate) fn groups(&self) -> Vec<(String, u16, Vec<u16>)> {
         self.fleet
@@ -257,5 +203,57 @@ impl Desk {
                 (name.to_string(), entry.master.port(), instances)
             })
             .collect()
+    }
+}
+
+impl Timers for Desk {
+    fn fleet_and_now(&mut self) -> (&mut Fleet, &mut Time) {
+        (&mut self.fleet, &mut self.now)
+    }
+
+    fn drain(&mut self) {
+        loop {
+            let Some(action) = self.fleet.poll() else {
+                if self.holds_proposals || self.proposed.is_empty() {
+                    return;
+                }
+                for event in std::mem::take(&mut self.proposed) {
+                    self.fleet.handle(self.now, event);
+                }
+                continue;
+            };
+            match action {
+                Action::Propose { id, changes, .. }
+                    if self.loses.take_if(|about| changes[0].what.contains(*about)).is_some() =>
+                {
+                    let why = "the quorum is lost for a moment".to_owned();
+                    self.now = self.now + Duration::from_millis(1);
+                    self.proposed.push(Event::NotCommitted { id, why });
+                }
+                Action::Propose { id, changes, .. } => {
+                    self.proposed.push(Event::Committed { id: Some(id), changes });
+                }
+                Action::Probe { group, addr, seq, .. } => self.answer_probe(&group, addr, seq),
+                Action::Answer { answer, .. } => self.answers.push(answer),
+                Action::Command { addr, command, .. }
+                    if matches!(&*command, Command::Follow { master, .. }
+                        if self.may_follow.as_ref() == Some(master) && addr != *master) =>
+                {
+                    self.repointed.insert(addr);
+                }
+                Action::Command { ref addr, .. } => match &mut self.commanded {
+                    Some(commanded) => commanded.push(addr.port()),
+                    None => panic!("nothing is to be changed here: {action:?}"),
+                },
+                Action::Vet { group, id, .. } => {
+                    self.fleet.handle(self.now, Event::Vetted { group, id, veto: None });
+                }
+                Action::AskPeer { .. } | Action::Hint { .. } => {
+                    assert!(self.has_silent_peers, "there is no other node");
+                }
+                Action::Publish(notice) => self.notices.push(*notice),
+                Action::Tell { .. } | Action::Forget { .. } => {}
+            }
+        }
     }
 }

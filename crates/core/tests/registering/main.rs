@@ -7,6 +7,8 @@ mod hosts;
 mod moving_addresses;
 mod names;
 mod reused_addresses;
+#[path = "../common/timers.rs"]
+mod timers;
 mod two_groups;
 
 use desk::*;
