@@ -298,6 +298,17 @@ fn keys_are_counted_again_when_other_data_took_their_place() {
 }
 
 #[test]
+fn a_replica_without_a_backlog_is_counted_again_only_when_its_copy_has_failed() {
+    let mut watch = Watch::new(at(0), &addr(1), &policy());
+    let copying = |ms| replica(at(ms), &addr(9), Link::Syncing);
+    watch.read(at(1), Facts { keys: Some(7), ..copying(1) });
+    watch.read(at(2), copying(2));
+    assert_eq!(watch.keys_now(), Some(7));
+    watch.read(at(3), replica(at(3), &addr(9), Link::Down { since_secs: Some(0) }));
+    assert_eq!(watch.keys_now(), None);
+}
+
+#[test]
 fn a_master_that_starts_a_new_history_by_itself_keeps_its_key_count() {
     for (second, keys) in [(None, Some(7)), (Some("of another master"), None)] {
         let mut watch = Watch::new(at(0), &addr(1), &policy());

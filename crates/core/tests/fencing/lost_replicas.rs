@@ -247,6 +247,21 @@ fn an_old_master_that_cannot_read_a_copy_of_the_new_one_keeps_its_data_and_takes
 }
 
 #[test]
+fn an_old_master_that_can_read_a_copy_is_not_fenced_if_fencing_is_off() {
+    let mut desk = Desk::new(1);
+    desk.configure(Policy { fencing: Fencing::None, ..fenced() });
+    desk.pass(5000);
+    desk.kill(1);
+    desk.pass(2000);
+    desk.commands.clear();
+    desk.start(1);
+    desk.pass(5000);
+    assert_eq!(desk.servers[&1].follows, Some(2));
+    let fences = desk.commands.iter().filter(|(_, told)| matches!(told, Command::Fence { .. }));
+    assert_eq!(fences.count(), 0);
+}
+
+#[test]
 fn a_replica_that_cannot_read_a_copy_keeps_its_setting() {
     let mut desk = Desk::new(1);
     desk.server(1).version = "7.2.4";

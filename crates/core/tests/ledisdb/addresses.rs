@@ -57,6 +57,19 @@ fn a_mark_is_not_recorded_and_may_be_missing() {
 }
 
 #[test]
+fn a_copy_that_reached_the_marked_process_is_not_repeated() {
+    let mut desk = marked();
+    desk.add(Vec::new());
+    desk.pass(3000);
+    desk.kill(1);
+    desk.starts(1, None);
+    desk.pass(500);
+    desk.copied(1);
+    desk.pass(10_000);
+    assert_eq!((desk.told(1), desk.copy(1)), (vec!["part", "copy", "part", "follow"], None));
+}
+
+#[test]
 fn replicas_that_follow_a_name_can_take_over_after_the_master_has_stopped_listing_them() {
     let mut desk = Desk::new();
     for is_listed in [true, false] {

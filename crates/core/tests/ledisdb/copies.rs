@@ -300,6 +300,15 @@ fn a_copy_that_was_ordered_gets_no_second_snapshot_however_long_it_takes() {
     assert_eq!((desk.copy(1), desk.server(2).has_new_copy), (Some(FullCopy::Told), false));
 }
 
+/// The master keeps its snapshot, although it may have other data now.
+#[test]
+fn a_copy_that_was_ordered_gets_a_new_snapshot_at_once_when_the_master_restarts() {
+    let mut desk = copying();
+    blinks(&mut desk, 2);
+    desk.pass(500);
+    assert!(desk.server(2).has_new_copy);
+}
+
 /// A server that cannot reach its master answers nothing until its attempt to connect has timed out.
 #[test]
 fn a_repair_whose_command_blocks_the_server_is_retried_less_and_less_often() {

@@ -205,6 +205,18 @@ fn data_that_all_servers_lost_is_in_the_history_once() {
 }
 
 #[test]
+fn a_loss_is_recorded_although_the_masters_answers_take_time() {
+    let mut desk = Desk::unguarded();
+    desk.servers.retain(|port, _| *port == 1);
+    desk.add(Vec::new());
+    desk.pass(3000);
+    (desk.server(1).delay, desk.server(1).offset) = (Duration::from_millis(1), 0);
+    blinks(&mut desk, 1);
+    desk.pass(3000);
+    assert_eq!(desk.of_kind(Kind::Failover).len(), 1);
+}
+
+#[test]
 fn what_a_new_master_reported_as_a_replica_does_not_make_it_an_emptied_master() {
     let mut desk = Desk::new();
     desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("other") }));
@@ -391,15 +403,20 @@ fn the_loss_of_all_data_is_recorded_if_the_master_restarted_as_a_replica() {
 }
 
 #[test]
-fn an_emptied_master_is_not_said_to_replay_a_log_that_is_empty() {
-    for (log_is_empty, advice) in [(false, "wait for that"), (true, "choose the master")] {
+fn an_emptied_master_is_not_said_to_replay_a_log_that_is_empty_or_out_of_reach() {
+    let cases = [
+        (false, UP, "wait for that"),
+        (true, UP, "choose the master"),
+        (false, LOST, "choose the master"),
+    ];
+    for (log_is_empty, link, advice) in cases {
         let mut desk = Desk::new();
         desk.kill(3);
         let source = desk.server(2);
         (source.follows, source.read_only, source.log_is_empty) = (None, true, log_is_empty);
         desk.pass(2000);
         let master = desk.server(1);
-        (master.follows, master.link, master.offset) = (Some(2), UP, 0);
+        (master.follows, master.link, master.offset) = (Some(2), link, 0);
         blinks(&mut desk, 1);
         desk.pass(30_000);
         let why = desk.view().diagnosis.not_acting_because.expect("a reason");

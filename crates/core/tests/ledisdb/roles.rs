@@ -19,7 +19,7 @@ fn roles_that_were_forgotten_over_a_power_cut_are_those_of_the_record_again() {
         desk.server(port).link = UP;
     }
     desk.pass(1000);
-    assert_eq!((desk.master(), desk.told(2)), (2, vec!["promote"]));
+    assert_eq!((desk.master(), desk.told(2), desk.copy(2)), (2, vec!["promote"], None));
     assert_eq!(desk.told(1), ["part", "copy"]);
     desk.copied(1);
     desk.pass(5000);

@@ -138,6 +138,18 @@ fn when_all_servers_lost_the_data_none_is_promoted_and_the_loss_is_recorded() {
 }
 
 #[test]
+fn a_loss_is_recorded_once_if_the_master_restarts_as_a_replica_during_a_pause() {
+    let mut desk = restarted(0, |desk| {
+        desk.pause(None);
+        desk.server(1).follows = Some(2);
+        desk.servers.values_mut().for_each(|server| (server.keys, server.broken) = (0, true));
+    });
+    desk.pass(3000);
+    desk.resume();
+    assert_eq!(desk.of_kind(Kind::Failover).len(), 1);
+}
+
+#[test]
 fn a_partial_data_loss_of_the_master_is_recorded_in_the_history() {
     // (keys, where its file ends, what the history says, how many bytes)
     let cases = [

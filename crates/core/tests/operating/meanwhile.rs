@@ -179,6 +179,25 @@ fn a_halted_group_refuses_a_failover() {
     assert!(matches!(answer, Answer::Refused { code: RefusalCode::Halted, .. }), "{answer:?}");
 }
 
+fn ask_for_failover(desk: &mut Desk) {
+    let request =
+        Request::Failover { group: group(), to: None, force: true, dry_run: false, by: None };
+    desk.handle(Event::Request { id: 1, request });
+}
+
+#[test]
+fn a_request_does_not_wait_for_the_slow_hooks_of_another_failover() {
+    with_slow_hooks(Desk::kill, |desk| {
+        ask_for_failover(desk);
+        desk.pass(5_000);
+        let answers = &desk.answers[..];
+        assert!(
+            matches!(answers, [Answer::Refused { code: RefusalCode::Busy, .. }]),
+            "{answers:?}"
+        );
+    });
+}
+
 /// The replica's keys were last counted when the group had few.
 #[test]
 fn an_emptied_server_that_the_master_has_copied_is_not_adopted_while_a_replica_has_the_data() {
@@ -259,6 +278,21 @@ fn the_keys_of_a_foreign_server_do_not_count_for_an_uncounted_one_of_the_group()
     assert!(!was_commanded(&desk, 1), "{:?}", desk.commands);
 }
 
+/// Only a newer count of the master shows that the group never had as many keys.
+#[test]
+fn a_large_server_at_the_old_masters_address_is_not_overwritten_while_the_master_is_slow() {
+    let mut desk = Desk::with(Policy::default());
+    desk.kill(1);
+    desk.pass(3_000);
+    desk.commands.clear();
+    desk.hang(2);
+    replace(&mut desk, 1, 150);
+    desk.pass(1_000);
+    desk.server(2).mood = Mood::Serves;
+    desk.pass(3_000);
+    assert!(!was_commanded(&desk, 1), "{:?}", desk.commands);
+}
+
 /// The master was filled, hung, and was replaced. Now it has answered on the old connection, which brings no key count.
 fn with_uncounted_old_master(check_interval: Duration) -> Desk {
     let mut desk = Desk::with(Policy { check_interval, ..Policy::default() });
@@ -324,4 +358,13 @@ fn a_replica_that_restarts_with_its_old_master_before_its_link_is_up_is_told_aga
     desk.pass(2_000);
     assert_eq!(desk.servers[&3].follows, Some(2));
     assert!(desk.entry().saga.is_none());
+}
+
+#[test]
+fn a_replica_that_keeps_its_old_master_without_a_restart_is_not_told_again_at_once() {
+    let mut desk = Desk::new();
+    desk.server(3).ignores_commands = true;
+    desk.kill(1);
+    desk.pass(2_000);
+    assert_eq!(desk.commands.iter().filter(|(to, _)| *to == 3).count(), 1);
 }

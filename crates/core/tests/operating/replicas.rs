@@ -1,5 +1,7 @@
 //! Replicas that come and go: what the history says of them, and when they are forgotten.
 
+use failover_core::record::Known;
+
 use super::desk::*;
 
 fn events(desk: &Desk) -> Vec<(u16, String)> {
@@ -133,4 +135,18 @@ fn the_reason_against_a_replica_does_not_call_a_healthy_master_dead() {
     desk.pass(3_000);
     let shown = format!("{:?}", desk.view().instances[1]);
     assert!(shown.contains("lost its link 600 s ago, so its data is too old"), "{shown}");
+}
+
+#[test]
+fn a_listed_replica_of_a_replica_is_repointed_only_if_that_one_was_the_master() {
+    for (follows, afterwards) in [(1, 2), (3, 3)] {
+        let mut desk = Desk::new();
+        desk.kill(1);
+        desk.start(1);
+        desk.servers.insert(4, Server { follows: Some(follows), ..desk.servers[&3].clone() });
+        let listed = Known { listed: true, ..Known::default() };
+        desk.commit(|entry| drop(entry.instances.insert(addr(4), listed)));
+        desk.pass(30_000);
+        assert_eq!(desk.servers[&4].follows, Some(afterwards));
+    }
 }

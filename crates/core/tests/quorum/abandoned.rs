@@ -129,3 +129,16 @@ fn it_does_not_halt_after_the_last_candidate_when_another_node_reads_the_master(
     let view = desk.view();
     assert_eq!((view.status, view.history[0].outcome), (StatusView::Active, Outcome::Failed));
 }
+
+#[test]
+fn it_halts_after_the_last_candidate_when_another_node_reads_a_replica_at_the_masters_address() {
+    let mut desk = with_a_hung_candidate(&[REPLICA, OTHER]);
+    desk.servers.insert(OTHER, Server::Refuses);
+    desk.handle(Event::Ended { addr: addr(OTHER) });
+    for _ in 0..500 {
+        desk.pass(10);
+        let seen = sight(MASTER, Role::Replica { master: addr(REPLICA), link: up() });
+        desk.testify_with("b", 1, desk.now, None, vec![seen]);
+    }
+    assert_eq!(desk.view().status, StatusView::Halted);
+}

@@ -104,6 +104,20 @@ fn after_a_hint_a_voter_that_saw_the_master_up_is_asked_at_once() {
 }
 
 #[test]
+fn after_a_hint_a_voter_that_saw_the_master_down_is_not_asked_again() {
+    let mut desk = Desk::new();
+    desk.servers.insert(MASTER, Server::Silent);
+    while desk.diagnosis() == "Healthy" {
+        desk.pass(1);
+    }
+    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+    desk.testify("c", 1, desk.now, None);
+    desk.asked.clear();
+    desk.handle(Event::Hinted { group: group() });
+    assert_eq!(desk.asked, [node("c")]);
+}
+
+#[test]
 fn a_hint_does_not_turn_voters_that_see_the_master_up_into_silent_ones() {
     let mut desk = Desk::new();
     desk.kill_master();

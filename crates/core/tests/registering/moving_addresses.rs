@@ -101,6 +101,43 @@ fn the_old_master_stays_if_a_new_node_cannot_tell_a_moved_name_from_a_restart() 
     assert_eq!(desk.hosts(), ["10.0.0.1", "a 10.0.0.2", "c"]);
 }
 
+/// The master's name leads to a new process at the address of an instance that was down, and both addresses are read.
+fn start_under_masters_name(desk: &mut Desk, number: u8) {
+    desk.start("a", number, listing(&[]));
+    for addr in [on_host("a"), ip(number)] {
+        desk.handle(Event::Ended { addr });
+    }
+    desk.pass(10);
+}
+
+/// The master may have restarted there, or the name may have been moved.
+#[test]
+fn the_masters_address_stays_if_its_name_comes_back_at_the_address_of_a_dead_replica() {
+    let mut desk = group_of_two("10.0.0.1", &[], false);
+    desk.stop(&[2]);
+    desk.stop(&[1]);
+    start_under_masters_name(&mut desk, 2);
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "a 10.0.0.2"]);
+}
+
+#[test]
+fn both_addresses_stay_if_the_masters_name_moves_away_for_a_moment_and_back() {
+    let mut desk = group_of_two("10.0.0.1", &[], false);
+    desk.stop(&[2]);
+    desk.stop(&[1]);
+    // The server is gone again before the move is committed.
+    desk.holds_proposals = true;
+    start_under_masters_name(&mut desk, 2);
+    desk.stop(&[2]);
+    desk.holds_proposals = false;
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "a 10.0.0.2"]);
+    start_under_masters_name(&mut desk, 1);
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.2", "a 10.0.0.1"]);
+}
+
 #[test]
 fn a_moved_name_that_answers_before_the_new_masters_own_does_not_take_its_address() {
     let mut desk = group_of_three().after_failover();

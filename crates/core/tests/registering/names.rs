@@ -143,6 +143,20 @@ fn a_chain_through_a_host_name_that_nobody_knows_is_reported() {
     assert!(why.contains("a chain of replicas is reported"), "{why}");
 }
 
+#[test]
+fn a_replica_of_an_unknown_name_is_repointed_if_its_master_does_not_list_it() {
+    for (listed, is_repointed) in [(&[2, 3][..], false), (&[3], true)] {
+        let mut desk =
+            Desk::new(&[(1, master_of(&[2, 3])), (2, replica_of(1)), (3, replica_of(1))]);
+        desk.ask(Request::Add(specs(&[1])));
+        desk.pass(3000);
+        desk.may_follow = Some(addr(1));
+        desk.servers.extend([(addr(1), master_of(listed)), (addr(2), replica_of_name("db"))]);
+        desk.pass(20_000);
+        assert_eq!(desk.repointed, BTreeSet::from_iter(is_repointed.then(|| addr(2))));
+    }
+}
+
 /// From now on the replicas of `10.0.0.1` run at these addresses, by which the master lists them.
 fn run_replicas_at(desk: &mut Desk, ips: &[Addr]) {
     desk.servers = ips.iter().map(|ip| (ip.clone(), replica_of_name("10.0.0.1"))).collect();

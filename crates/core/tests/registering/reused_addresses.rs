@@ -62,6 +62,19 @@ fn a_master_whose_name_is_moved_to_a_named_replica_stays_the_master() {
     assert!(desk.repointed.contains(&on_host("b")), "it would follow itself under that name");
 }
 
+/// Unlike a replica of the master, it does not show that the master still runs at its former address.
+#[test]
+fn a_master_that_restarts_at_a_new_address_as_a_replica_of_its_replica_keeps_its_name() {
+    let mut desk = group_of_three();
+    desk.servers.remove(&ip(1));
+    desk.start("a", 4, replica_of_name("b"));
+    desk.histories.insert(ip(4), "a");
+    desk.commanded = Some(Vec::new());
+    desk.handle(Event::Ended { addr: on_host("a") });
+    desk.pass(100);
+    assert_eq!(desk.hosts(), ["a 10.0.0.4", "b 10.0.0.2", "c 10.0.0.3"]);
+}
+
 #[test]
 fn a_server_that_returns_with_a_new_address_and_a_second_name_stays_one_instance() {
     let mut desk = group_of_three();
@@ -102,6 +115,35 @@ fn a_server_that_restarts_at_the_address_of_the_dead_master_keeps_its_name() {
     desk.commanded = Some(Vec::new());
     desk.pass(3000);
     assert_eq!(desk.hosts(), ["a 10.0.0.4", "b 10.0.0.1", "c 10.0.0.3"]);
+}
+
+#[test]
+fn a_replica_that_restarts_at_the_address_of_a_dead_one_without_a_name_keeps_its_name() {
+    let mut desk = Desk::new(&[]);
+    desk.add_group("a", 1, &[("10.0.0.2", 2), ("c", 3)]);
+    desk.pass(3000);
+    desk.servers.insert(ip(1), listing(&[]));
+    desk.stop(&[2, 3]);
+    desk.start("c", 2, replica_of_name("a"));
+    // The name answers first.
+    desk.handle(Event::Ended { addr: on_host("c") });
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["a 10.0.0.1", "c 10.0.0.2"]);
+}
+
+#[test]
+fn an_old_master_stays_in_the_group_while_its_outdated_name_leads_to_the_restarted_master() {
+    let mut desk = group_of_three();
+    let mut entry = desk.entry().clone();
+    entry.instances.get_mut(&on_host("c")).expect("it is there").was_master = true;
+    desk.commit(&group(), entry);
+    desk.stop(&[2, 3]);
+    desk.stop(&[1]);
+    desk.start("a", 3, listing(&[]));
+    desk.commanded = Some(Vec::new());
+    desk.pass(3000);
+    let instances = Vec::from_iter(desk.entry().instances.keys().map(Addr::host));
+    assert_eq!(instances, ["a", "b", "c"]);
 }
 
 #[test]
@@ -237,6 +279,17 @@ fn a_new_group_at_the_last_address_of_a_dead_replica_is_no_duplicate() {
     desk.stop(&[3]);
     desk.add_group("x", 3, &[]);
     assert_eq!(desk.groups().len(), 2);
+}
+
+/// Only a name can be outdated. Two groups would both act on this server.
+#[test]
+fn a_name_for_the_ip_address_of_an_instance_is_a_duplicate_whatever_data_are_there() {
+    let mut desk = Desk::new(&[]);
+    desk.add_group("a", 1, &[("10.0.0.2", 2)]);
+    desk.stop(&[2]);
+    desk.commanded = Some(Vec::new());
+    desk.add_group("x", 2, &[]);
+    assert_eq!(desk.groups().len(), 1);
 }
 
 #[test]

@@ -55,6 +55,20 @@ fn a_master_that_restarted_with_data_waits_only_briefly_for_down_replicas() {
 }
 
 #[test]
+fn a_replica_that_had_more_and_is_loading_is_awaited_for_the_down_time() {
+    let mut desk = restarted(10, |desk| {
+        let master = desk.server(1);
+        (master.second, master.second_offset) = (Some("h0".to_owned()), Some(50));
+        master.offset = 50;
+        (desk.server(2).mood, desk.server(3).mood) = (Mood::Loads, Mood::Loads);
+    });
+    desk.pass(900);
+    assert_eq!(desk.entry().master_run_id.as_deref(), Some("1-0"));
+    desk.pass(200);
+    assert_eq!(desk.entry().master_run_id.as_deref(), Some("1-1"));
+}
+
+#[test]
 fn replicas_that_take_a_moment_to_answer_are_waited_for() {
     let mut desk = restarted(0, |desk| {
         for port in [2, 3] {
