@@ -75,12 +75,7 @@ impl OpenRequest {
     }
 
     fn check(&self, see: &See<'_>, kind: ChangeKind) -> Result<(), Refusal> {
-        if let Some(why) = see.record.describe_halt() {
-            return Err((RefusalCode::Halted, why));
-        }
-        if let Some(why) = see.record.describe_pause() {
-            return Err((RefusalCode::Refused, format!("{why}; resume it first")));
-        }
+        check_status(see)?;
         if see.record.saga.is_some() || self.is_open() {
             let why = "another change of the group is in progress; try again when it has finished";
             return Err((RefusalCode::Busy, why.to_owned()));
@@ -110,10 +105,13 @@ impl OpenRequest {
         }
     }
 
-    /// Refuses a request when another change was begun first, or takes too long.
+    /// Refuses an undecided request when the group was paused, when another change was begun first, or after too long a wait.
     pub(crate) fn expire(&mut self, see: &See<'_>, orders: &mut Orders) {
         let Some(request) = self.0.as_ref().filter(|_| !self.is_decided()) else { return };
         let end = request.asked + see.policy.reading_wait_max() + see.policy.corroboration_timeout;
+        if let Err((code, why)) = check_status(see) {
+            return self.refuse(orders, code, why);
+        }
         if see.record.saga.is_none() && see.now < end {
             return orders.wake_at(end);
         }
@@ -243,6 +241,17 @@ impl OpenRequest {
 
     fn decided(&self) -> Option<&Replacement> {
         self.0.as_ref()?.decided.as_ref()
+    }
+}
+
+/// Refuses every change of a group that is halted or paused.
+fn check_status(see: &See<'_>) -> Result<(), Refusal> {
+    if let Some(why) = see.record.describe_halt() {
+        return Err((RefusalCode::Halted, why));
+    }
+    match see.record.describe_pause() {
+        Some(why) => Err((RefusalCode::Refused, format!("{why}; resume it first"))),
+        None => Ok(()),
     }
 }
 

@@ -186,6 +186,20 @@ fn ask_for_failover(desk: &mut Desk) {
 }
 
 #[test]
+fn a_request_that_waits_for_a_slow_replica_is_refused_when_the_group_is_paused() {
+    let mut desk = Desk::new();
+    desk.hang(3);
+    ask_for_failover(&mut desk);
+    assert_eq!(desk.answers, []);
+    let pause = Request::Pause { group: Some(group()), reason: None, until: None };
+    desk.handle(Event::Request { id: 2, request: pause });
+    let is_refusal = |answer: &Answer| matches!(answer, Answer::Refused { code: RefusalCode::Refused, message } if message.contains("was paused"));
+    assert!(desk.answers.iter().any(is_refusal), "{:?}", desk.answers);
+    desk.resume();
+    assert_eq!(desk.entry().epoch, 0);
+}
+
+#[test]
 fn a_request_does_not_wait_for_the_slow_hooks_of_another_failover() {
     with_slow_hooks(Desk::kill, |desk| {
         ask_for_failover(desk);
