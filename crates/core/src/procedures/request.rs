@@ -115,8 +115,11 @@ impl OpenRequest {
         if see.record.saga.is_none() && see.now < end {
             return orders.wake_at(end);
         }
-        let why = "another change of the group is in progress; nothing was done";
-        self.refuse(orders, RefusalCode::Busy, why.to_owned());
+        let why = match orders.blocked() {
+            Some((_, why)) => format!("the request was not carried out, because {why}; try again"),
+            None => "another change of the group is in progress; nothing was done".to_owned(),
+        };
+        self.refuse(orders, RefusalCode::Busy, why);
     }
 
     /// Decides on the request once all instances have had time to answer. Returns whether other work must wait.

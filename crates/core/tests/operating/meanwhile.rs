@@ -212,6 +212,19 @@ fn a_request_does_not_wait_for_the_slow_hooks_of_another_failover() {
     });
 }
 
+#[test]
+fn a_request_that_comes_after_a_lost_proposal_is_refused_with_that_reason() {
+    let mut desk =
+        Desk::with(Policy { check_interval: Duration::from_secs(2), ..Policy::default() });
+    desk.committing = false;
+    desk.kill(1);
+    ask_for_failover(&mut desk);
+    desk.pass(1_500);
+    let Some(Answer::Refused { code, message }) = desk.answers.pop() else { panic!("no refusal") };
+    assert_eq!(code, RefusalCode::Busy);
+    assert!(message.contains("the quorum is lost"), "{message}");
+}
+
 /// The replica's keys were last counted when the group had few.
 #[test]
 fn an_emptied_server_that_the_master_has_copied_is_not_adopted_while_a_replica_has_the_data() {
