@@ -1,6 +1,7 @@
 //! Small examples for unit tests of this crate.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::addr::Addr;
 use crate::event::{Health, Probed};
@@ -63,6 +64,18 @@ pub(crate) fn replica(asked_at: Time, of: &Addr, link: Link) -> Facts {
 
 pub(crate) fn reply(facts: Facts) -> Probed {
     Probed::Replied { health: Health::Fine, facts: Some(Box::new(facts)), socket: None }
+}
+
+/// The watch of an instance that has answered its first probe, from the address with this port.
+pub(crate) fn answered(port: u16, facts: Facts) -> Watch {
+    let (policy, socket) = (Policy::default(), Arc::new(addr(port)));
+    let mut watch = Watch::new(at(0), &socket, &policy);
+    let (seq, _) = watch.due(at(0), &policy).expect("asked");
+    let facts = Some(Box::new(facts));
+    let reply = Probed::Replied { health: Health::Fine, facts, socket: Some(socket) };
+    watch.probed(at(1), seq, reply, &policy);
+    watch.update(at(1), &policy);
+    watch
 }
 
 pub(crate) fn watches(all: impl IntoIterator<Item = (Addr, Watch)>) -> Watches {

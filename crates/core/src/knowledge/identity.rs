@@ -298,33 +298,22 @@ pub(crate) fn merge_instances(entry: &mut GroupEntry, stays: &Addr, goes: &Addr)
 mod tests {
     use super::*;
     use crate::instance::Link;
-    use crate::policy::Policy;
     use crate::record::{FullCopy, Trouble};
-    use crate::sample::{addr, at, id, master, replica, reply};
-    use crate::watch::Watch;
-
-    fn watch(port: u16, facts: Facts) -> (Addr, Watch) {
-        let policy = Policy::default();
-        let mut watch = Watch::new(at(0), &addr(port), &policy);
-        let (seq, _) = watch.due(at(0), &policy).expect("asked");
-        watch.probed(at(1), seq, reply(facts), &policy);
-        watch.update(at(1), &policy);
-        (addr(port), watch)
-    }
+    use crate::sample::{addr, answered, at, id, master, replica};
 
     #[test]
     fn an_unknown_master_address_is_recognized_by_history_or_replica_list() {
         let mut entry = GroupEntry::new(addr(1));
         entry.lineage = vec![id("h"), id("before")];
         entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
-        let watches = crate::sample::watches([watch(1, master(at(0)))]);
+        let watches = crate::sample::watches([(addr(1), answered(1, master(at(0))))]);
         let (owners, up) = (Owners::default(), Link::Up { last_io_secs: 0 });
         let facts = replica(at(0), &addr(99), up.clone());
         assert!(follows_recorded(&entry, &watches, &owners, &addr(2), &facts));
         let straggler = Facts { replication_id: Some(id("before")), ..facts.clone() };
         assert!(!follows_recorded(&entry, &watches, &owners, &addr(2), &straggler));
         let listing = Facts { role: Role::Master { replicas: vec![addr(2)] }, ..master(at(0)) };
-        let watches = crate::sample::watches([watch(1, listing)]);
+        let watches = crate::sample::watches([(addr(1), answered(1, listing))]);
         assert!(follows_recorded(&entry, &watches, &owners, &addr(2), &straggler));
         entry.instances.insert(addr(3), Known::default());
         let sibling = replica(at(0), &addr(3), up);
@@ -360,7 +349,10 @@ mod tests {
     fn one_process_under_two_addresses_is_one_instance() {
         let mut entry = GroupEntry::new(addr(5));
         entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
-        let watches = crate::sample::watches([watch(2, master(at(0))), watch(5, master(at(0)))]);
+        let watches = crate::sample::watches([
+            (addr(2), answered(2, master(at(0)))),
+            (addr(5), answered(5, master(at(0)))),
+        ]);
         assert_eq!(twins(&entry, &watches, |_, _| false), Some((addr(2), addr(5))));
         merge_instances(&mut entry, &addr(5), &addr(2));
         assert_eq!(entry.instance_of(&addr(2)), Some(&addr(5)));

@@ -276,23 +276,10 @@ impl GroupEntry {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::event::{Health, Probed};
     use crate::instance::Link;
     use crate::policy::Policy;
-    use crate::sample::{addr, at, master, replica, watches, with_see};
-
-    fn answered(socket: u16, facts: Facts) -> Watch {
-        let (policy, socket) = (Policy::default(), Arc::new(addr(socket)));
-        let mut watch = Watch::new(at(0), &socket, &policy);
-        let (seq, _) = watch.due(at(0), &policy).expect("asked");
-        let facts = Some(Box::new(facts));
-        let reply = Probed::Replied { health: Health::Fine, facts, socket: Some(socket) };
-        watch.probed(at(1), seq, reply, &policy);
-        watch
-    }
+    use crate::sample::{addr, answered, at, master, replica, watches, with_see};
 
     /// The server of the name would leave the group, and could stay a second master.
     #[test]
