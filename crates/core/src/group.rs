@@ -282,9 +282,9 @@ impl Lead {
         if self.learning.learn_moved_address(plan) {
             return None;
         }
-        // A requested change would leave an unknown replica below the old master.
-        let master = see.watches.current(&see.record.master).filter(|_| self.request.is_open());
-        if master.is_some_and(|master| see.lists_new_replica(master)) && self.learning.look(plan) {
+        // A requested change would leave an unknown replica below the old master, or take one server for two.
+        let is_master = see.watches.current_master(&see.record.master).is_some();
+        if self.request.is_open() && is_master && self.learning.look(plan) {
             return None;
         }
         if self.request.look(plan) {

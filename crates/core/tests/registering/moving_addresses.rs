@@ -93,6 +93,22 @@ fn an_old_master_that_is_listed_under_a_second_address_is_one_server() {
     assert_eq!(Vec::from_iter(desk.entry().instances.keys()), [&ip(1), &ip(2)]);
 }
 
+/// The master would be told to follow an address that may move to itself.
+#[test]
+fn a_switchover_to_a_virtual_address_promotes_the_own_address_that_it_has_just_found() {
+    let mut desk = group_of_two("only-replicas-resolve-this", &[], true).after_failover();
+    desk.servers.insert(ip(1), replica_of_name("10.0.0.2"));
+    desk.point_virtual_address_at(1);
+    desk.pass(3000);
+    desk.servers.insert(ip(2), listing(&["10.0.0.1"]));
+    let (to, timeout) = (Some(on_host("a")), Duration::from_secs(2));
+    let request = Request::Switchover { group: group(), to, timeout, dry_run: true, by: None };
+    desk.handle(Event::Request { id: 1, request });
+    desk.pass(100);
+    let Some(Answer::Replaced(plan)) = desk.answers.pop() else { panic!("it was refused") };
+    assert_eq!(plan.new_master, ip(1));
+}
+
 #[test]
 fn the_old_master_stays_if_a_new_node_cannot_tell_a_moved_name_from_a_restart() {
     let mut desk = group_of_two("10.0.0.1", &["c"], false).after_failover();
