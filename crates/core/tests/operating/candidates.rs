@@ -40,9 +40,7 @@ fn a_replica_that_is_down_is_neither_suggested_nor_accepted_for_a_forced_failove
     desk.pass(3_000);
     let why = desk.view().diagnosis.not_acting_because.expect("a sentence");
     assert!(why.contains(&format!("promote {} with", addr(3))), "{why}");
-    let (to, by) = (Some(addr(2)), None);
-    let request = Request::Failover { group: group(), to, force: true, dry_run: false, by };
-    desk.handle(Event::Request { id: 2, request });
+    desk.ask_for_failover(Some(2), true);
     desk.pass(3_000);
     assert!(matches!(desk.answers[..], [Answer::Refused { .. }]), "{:?}", desk.answers);
     assert_eq!(desk.entry().epoch, 0);

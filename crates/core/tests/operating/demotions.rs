@@ -84,9 +84,7 @@ fn a_forced_failover_counts_what_the_old_master_accepted_until_it_followed() {
         desk.server(2).second_offset = Some(100);
         let old = desk.server(1);
         (old.written_when_told, old.refuses_commands) = (written, !obeys);
-        let (to, by) = (Some(addr(2)), None);
-        let request = Request::Failover { group: group(), to, force: true, dry_run: false, by };
-        desk.handle(Event::Request { id: 2, request });
+        desk.ask_for_failover(Some(2), true);
         desk.pass(19_000);
         let Some(Answer::Replaced(answer)) = desk.answers.pop() else { panic!("it is refused") };
         assert_eq!((answer.outcome, answer.bytes_possibly_lost), (Some(Outcome::Done), lost));

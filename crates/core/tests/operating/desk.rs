@@ -380,11 +380,16 @@ impl Desk {
         self.handle(Event::Restored(record));
     }
 
-    /// Requests a failover, and waits a second for the answer.
-    pub(crate) fn fail_over(&mut self, to: Option<u16>, force: bool) -> Answer {
+    /// Requests a failover. No time passes.
+    pub(crate) fn ask_for_failover(&mut self, to: Option<u16>, force: bool) {
         let (group, to) = (group(), to.map(addr));
         let request = Request::Failover { group, to, force, dry_run: false, by: None };
         self.handle(Event::Request { id: 1, request });
+    }
+
+    /// Requests a failover, and waits a second for the answer.
+    pub(crate) fn fail_over(&mut self, to: Option<u16>, force: bool) -> Answer {
+        self.ask_for_failover(to, force);
         self.pass(1_000);
         self.answers.pop().expect("an answer")
     }

@@ -55,9 +55,7 @@ fn all_servers_follow_the_successor_of_a_hung_master() {
 #[test]
 fn all_servers_follow_after_a_forced_failover() {
     with_outdated_counts(2, |desk| {
-        let (group, to) = (group(), Some(addr(2)));
-        let request = Request::Failover { group, to, force: true, dry_run: false, by: None };
-        desk.handle(Event::Request { id: 9, request });
+        desk.ask_for_failover(Some(2), true);
     });
 }
 

@@ -179,21 +179,18 @@ fn a_halted_group_refuses_a_failover() {
     assert!(matches!(answer, Answer::Refused { code: RefusalCode::Halted, .. }), "{answer:?}");
 }
 
-fn ask_for_failover(desk: &mut Desk) {
-    let request =
-        Request::Failover { group: group(), to: None, force: true, dry_run: false, by: None };
-    desk.handle(Event::Request { id: 1, request });
-}
-
 #[test]
 fn a_request_that_waits_for_a_slow_replica_is_refused_when_the_group_is_paused() {
     let mut desk = Desk::new();
     desk.hang(3);
-    ask_for_failover(&mut desk);
+    desk.ask_for_failover(None, true);
     assert_eq!(desk.answers, []);
     let pause = Request::Pause { group: Some(group()), reason: None, until: None };
     desk.handle(Event::Request { id: 2, request: pause });
-    let is_refusal = |answer: &Answer| matches!(answer, Answer::Refused { code: RefusalCode::Refused, message } if message.contains("was paused"));
+    let is_refusal = |answer: &Answer| {
+        let Answer::Refused { code, message } = answer else { return false };
+        *code == RefusalCode::Refused && message.contains("was paused")
+    };
     assert!(desk.answers.iter().any(is_refusal), "{:?}", desk.answers);
     desk.resume();
     assert_eq!(desk.entry().epoch, 0);
@@ -202,7 +199,7 @@ fn a_request_that_waits_for_a_slow_replica_is_refused_when_the_group_is_paused()
 #[test]
 fn a_request_does_not_wait_for_the_slow_hooks_of_another_failover() {
     with_slow_hooks(Desk::kill, |desk| {
-        ask_for_failover(desk);
+        desk.ask_for_failover(None, true);
         desk.pass(5_000);
         let answers = &desk.answers[..];
         assert!(
@@ -218,7 +215,7 @@ fn a_request_that_comes_after_a_lost_proposal_is_refused_with_that_reason() {
         Desk::with(Policy { check_interval: Duration::from_secs(2), ..Policy::default() });
     desk.committing = false;
     desk.kill(1);
-    ask_for_failover(&mut desk);
+    desk.ask_for_failover(None, true);
     desk.pass(1_500);
     let Some(Answer::Refused { code, message }) = desk.answers.pop() else { panic!("no refusal") };
     assert_eq!(code, RefusalCode::Busy);
@@ -385,13 +382,4 @@ fn a_replica_that_restarts_with_its_old_master_before_its_link_is_up_is_told_aga
     desk.pass(2_000);
     assert_eq!(desk.servers[&3].follows, Some(2));
     assert!(desk.entry().saga.is_none());
-}
-
-#[test]
-fn a_replica_that_keeps_its_old_master_without_a_restart_is_not_told_again_at_once() {
-    let mut desk = Desk::new();
-    desk.server(3).ignores_commands = true;
-    desk.kill(1);
-    desk.pass(2_000);
-    assert_eq!(desk.commands.iter().filter(|(to, _)| *to == 3).count(), 1);
 }

@@ -89,6 +89,15 @@ fn a_repair_fails_if_a_replica_accepts_its_command_and_keeps_its_master() {
     assert_eq!(desk.servers[&3].follows, Some(2));
 }
 
+#[test]
+fn a_replica_that_keeps_its_old_master_without_a_restart_is_not_told_again_at_once() {
+    let mut desk = Desk::new();
+    desk.server(3).ignores_commands = true;
+    desk.kill(1);
+    desk.pass(2_000);
+    assert_eq!(desk.commands.iter().filter(|(to, _)| *to == 3).count(), 1);
+}
+
 /// The master is dead, and the only candidate does not obey its promotion.
 fn with_a_stuck_candidate() -> Desk {
     let mut desk = Desk::new();
@@ -173,9 +182,7 @@ fn the_write_gap_of_a_requested_failover_counts_from_the_death_of_the_master() {
     desk.pass(3_000);
     desk.kill(1);
     desk.pass(20_000);
-    let (to, by) = (Some(addr(2)), None);
-    let request = Request::Failover { group: group(), to, force: true, dry_run: false, by };
-    desk.handle(Event::Request { id: 2, request });
+    desk.ask_for_failover(Some(2), true);
     desk.pass(1_000);
     let gap = desk.of_kind(Kind::ManualFailover)[0].write_gap_ms.expect("it is known");
     assert!((20_000.0..21_000.0).contains(&gap), "{gap}");

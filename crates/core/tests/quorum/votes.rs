@@ -88,33 +88,28 @@ fn a_follower_of_a_silent_master_hints_again_when_it_is_down() {
     assert_eq!(desk.hinted.len(), 2, "once each");
 }
 
-#[test]
-fn after_a_hint_a_voter_that_saw_the_master_up_is_asked_at_once() {
+/// The voters that a hint makes the leader ask, when the master is silent, b has answered with `vote`, and c sees it up.
+fn asked_after_hint(vote: Option<Death>) -> Vec<NodeId> {
     let mut desk = Desk::new();
     desk.servers.insert(MASTER, Server::Silent);
     while desk.diagnosis() == "Healthy" {
         desk.pass(1);
     }
-    for voter in ["b", "c"] {
-        desk.testify(voter, 1, desk.now, None);
-    }
+    desk.testify("b", 1, desk.now, vote);
+    desk.testify("c", 1, desk.now, None);
     desk.asked.clear();
     desk.handle(Event::Hinted { group: group() });
-    assert_eq!(desk.asked, [node("b"), node("c")], "and not when their turn comes");
+    desk.asked
+}
+
+#[test]
+fn after_a_hint_a_voter_that_saw_the_master_up_is_asked_at_once() {
+    assert_eq!(asked_after_hint(None), [node("b"), node("c")], "and not when their turn comes");
 }
 
 #[test]
 fn after_a_hint_a_voter_that_saw_the_master_down_is_not_asked_again() {
-    let mut desk = Desk::new();
-    desk.servers.insert(MASTER, Server::Silent);
-    while desk.diagnosis() == "Healthy" {
-        desk.pass(1);
-    }
-    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
-    desk.testify("c", 1, desk.now, None);
-    desk.asked.clear();
-    desk.handle(Event::Hinted { group: group() });
-    assert_eq!(desk.asked, [node("c")]);
+    assert_eq!(asked_after_hint(Some(Death::Unreachable)), [node("c")]);
 }
 
 #[test]
