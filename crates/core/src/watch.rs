@@ -18,6 +18,7 @@ use comeback::Absence;
 pub use comeback::Comeback;
 use keys::KeyCounts;
 use mark::Mark;
+pub(crate) use resolution::FormerAddress;
 use resolution::Resolution;
 use trouble::Outage;
 

@@ -14,7 +14,7 @@ use crate::event::{Refusal, RefusalCode};
 use crate::instance::Facts;
 use crate::limits::NAME_OUTDATED_MAX;
 use crate::record::{GroupEntry, Known};
-use crate::watch::Watch;
+use crate::watch::{FormerAddress, Watch};
 
 mod join;
 
@@ -136,10 +136,7 @@ impl See<'_> {
         // exception, because a master that is alive must not be forgotten.
         let may_move =
             !has_listed_names || name == master || !entry.is_listed_name(name) && is_promoted;
-        let left_beside = watch.former_address().filter(|left| {
-            watch.has_process_of(there) && there.same_process_since() <= left.certain_at
-        });
-        if left_beside
+        if left_beside(watch, there)
             .is_some_and(|left| may_move || left.was_settled && !entry.is_listed_name(name))
         {
             return true;
@@ -153,6 +150,18 @@ impl See<'_> {
             && entry.has_been_master(name)
             && [watch, there].iter().all(|watch| watch.is_first_process());
         may_move && follows_failover || self.is_settled(to)
+    }
+
+    /// The replica or former master to which a name seems to have been moved, while the two instances stay apart.
+    pub(crate) fn moved_to(&self, name: &Addr) -> Option<&Addr> {
+        let watch = self.watches.serving(name)?;
+        let (other, _) = self.others().find(|(other, there)| {
+            left_beside(watch, there).is_some()
+                && watch.is_twin_of(there)
+                && there.same_process_since() < watch.same_process_since()
+                && self.could_serve(other)
+        })?;
+        Some(other)
     }
 
     /// Whether an instance is at this address now. An instance that is known by a name may have been there once.
@@ -189,6 +198,12 @@ impl See<'_> {
         watch.is_twin_of(recorded)
             || watch.socket().is_some_and(|socket| self.is_at(master, socket))
     }
+}
+
+/// The address that a name has left for the process of `there`, if both servers ran at the same time. Then they are two servers.
+fn left_beside<'a>(name: &'a Watch, there: &Watch) -> Option<&'a FormerAddress> {
+    name.former_address()
+        .filter(|left| name.has_process_of(there) && there.same_process_since() <= left.certain_at)
 }
 
 impl Knowledge {

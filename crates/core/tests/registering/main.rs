@@ -9,6 +9,7 @@ mod names;
 mod reused_addresses;
 #[path = "../common/timers.rs"]
 mod timers;
+mod twins;
 mod two_groups;
 
 use desk::*;

@@ -36,7 +36,8 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     if contest.may_be_restarted_master(addr) {
         return Err("may be the restarted master under another name".into());
     }
-    if let Some(member) = better_known_twin(contest, addr, facts) {
+    if let Some(member) = contest.moved_to(addr).or_else(|| better_known_twin(contest, addr, facts))
+    {
         return Err(format!("is {member} under another address"));
     }
     if facts.is_clustered {

@@ -280,6 +280,10 @@ fn successor_named<'a>(see: &'a See<'_>, to: &Addr) -> Result<&'a Addr, Refusal>
     let target = see.instance_named(to)?;
     if *target == see.record.master {
         refused(format!("{target} is already the master"))
+    } else if let Some(other) = see.moved_to(target) {
+        refused(format!(
+            "{target} leads to {other} now: choose {other}, or point {target} at its own server again"
+        ))
     } else {
         Ok(target)
     }
