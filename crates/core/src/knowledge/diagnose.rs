@@ -127,7 +127,7 @@ impl See<'_> {
             return (Diagnosis::Flapping, format!("{healthy}; {why}"));
         }
         match self.describe_fences_not_durable() {
-            Some(why) => (Diagnosis::FencingNotDurable, format!("{healthy}, but {why}")),
+            Some(why) => (Diagnosis::FencingNotDurable, format!("{healthy}; {why}")),
             None => (Diagnosis::Healthy, healthy),
         }
     }

@@ -1,5 +1,7 @@
 //! What is known of the fences of the instances (`min-replicas-to-write`). `procedures/fencing.rs` explains and sets them.
 
+use std::collections::BTreeMap;
+
 use super::See;
 use crate::addr::Addr;
 use crate::instance::{Facts, Fence, MinReplicas};
@@ -118,17 +120,19 @@ impl See<'_> {
         }
     }
 
-    /// The instances whose setting is gone after their restart, in one sentence.
+    /// The instances whose setting is gone after their restart, in one sentence that gives each cause once.
     pub(super) fn describe_fences_not_durable(&self) -> Option<String> {
-        let lost = self.record.instances.iter().filter_map(|(addr, known)| {
-            match &known.fenced.as_ref()?.kept {
-                Kept::Lost { why } => Some(format!("{addr} ({why})")),
-                Kept::Written | Kept::Unknown => None,
+        let mut by_cause: BTreeMap<&str, Vec<&Addr>> = BTreeMap::new();
+        for addr in self.record.instances.keys() {
+            if let Some(Fenced { kept: Kept::Lost { why }, .. }) = self.record.fenced(addr) {
+                by_cause.entry(why).or_default().push(addr);
             }
-        });
+        }
+        let lost =
+            by_cause.iter().filter_map(|(why, all)| Some(format!("{} ({why})", list(all, ", ")?)));
         let lost = list(lost, ", ")?;
         Some(format!(
-            "fencing does not survive a restart of {lost}: start it with a configuration file that it may write"
+            "fencing does not survive a restart of {lost}: start each server with a configuration file that it may write"
         ))
     }
 }

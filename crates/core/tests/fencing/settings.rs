@@ -45,6 +45,18 @@ fn a_server_without_a_config_file_is_fenced_at_once_after_every_restart() {
 }
 
 #[test]
+fn servers_that_lack_a_config_file_are_named_together() {
+    let mut desk = Desk::new(2);
+    for port in [2, 3] {
+        desk.server(port).file = None;
+    }
+    desk.configure(fenced());
+    desk.pass(5_000);
+    let reason = desk.view().diagnosis.reason;
+    assert!(reason.contains(&format!("a restart of {}, {} (", addr(2), addr(3))), "{reason}");
+}
+
+#[test]
 fn a_server_at_a_forgotten_address_does_not_inherit_its_pauses() {
     let mut desk = Desk::new(2);
     desk.server(2).file = None;

@@ -27,21 +27,22 @@ impl See<'_> {
             // The others may see the group, and this node is the one that is cut off.
             Some(Dissent::Contradicted(why)) => {
                 if let Some((node, of)) = self.followed_by_unreached_master() {
-                    let why =
-                        format!("{died}, but it reports to {node} that it is a replica of {of}");
+                    let why = format!(
+                        "{died}; however, it reports to {node} that it is a replica of {of}"
+                    );
                     return (Diagnosis::MasterBecameReplica, why);
                 }
-                return (Diagnosis::MasterUnreachableFromHere, format!("{died}, but {why}"));
+                return (Diagnosis::MasterUnreachableFromHere, format!("{died}; however, {why}"));
             }
             Some(Dissent::QuorumLost(why)) if answering => {
-                return (Diagnosis::QuorumLost, format!("{died}, but {why}"));
+                return (Diagnosis::QuorumLost, format!("{died}; however, {why}"));
             }
             Some(Dissent::QuorumLost(_)) | None => {}
         }
         // A new group has no failover yet that could find a dissent.
         if let Some(node) = self.reached_by(&self.record.master).filter(|_| !self.record.confirmed)
         {
-            let why = format!("{died}, but {node} reaches it");
+            let why = format!("{died}; however, {node} reaches it");
             return (Diagnosis::MasterUnreachableFromHere, why);
         }
         if !answering {
@@ -83,8 +84,8 @@ impl See<'_> {
         let master = &self.record.master;
         match self.reign.restarted() {
             Some(Restarted::Emptied) => {
-                let but = dissent.map(|dissent| format!(", but {}", dissent.why()));
-                let why = self.describe_death(Death::Emptied) + &but.unwrap_or_default();
+                let against = dissent.map(|dissent| format!("; however, {}", dissent.why()));
+                let why = self.describe_death(Death::Emptied) + &against.unwrap_or_default();
                 return Some((Diagnosis::MasterRestartedEmpty, why));
             }
             Some(Restarted::Waiting { why, .. } | Restarted::Held(why)) => {
