@@ -1,7 +1,7 @@
-//! The name of a promoted server is moved to another replica, before the result of the failover is recorded.
+//! The name of a candidate is moved to another replica: before the election, or before the result of the failover is recorded.
 //!
-//! The next leader finds a replica with another run id under the candidate's name, as it would after a restart. But the promoted
-//! server runs on.
+//! In the second case the next leader finds a replica with another run id under the candidate's name, as it would after a restart.
+//! But the promoted server runs on.
 
 use crate::common;
 
@@ -11,6 +11,7 @@ use common::daemon::{Launch, instance};
 use common::netns::Network;
 use common::scenario::{holds_for, wait_until_guarded};
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, now, wait_until};
+use serde_json::Value;
 use tempfile::TempDir;
 
 const PORT: u16 = 6379;
@@ -159,5 +160,41 @@ fn the_other_replica_takes_over_if_the_old_master_stays_dead() {
         group.wait_until_all_have(&node, round);
         node.stop();
         master = other;
+    }
+}
+
+#[test]
+fn a_replica_is_not_promoted_under_the_name_of_a_dead_one() {
+    let Some(mut group) = NamedGroup::start() else { return };
+    let moved = group.addrs[1].clone();
+    let offset = |view: &Value| instance(view, &moved).and_then(|it| it["offset"].as_u64());
+    for (round, master, other) in [("1", 0, 2), ("2", 2, 0), ("3", 0, 2)] {
+        // A node that saw the restarts of the last round could not rule out an outdated name.
+        let mut node = group.start_node(&[]);
+        let first = offset(&wait_until_guarded(&node, GROUP, &group.addrs));
+        // One more answer shows that the two replicas run at the same time.
+        group.servers[master].cmd(&["SET", "before", round]);
+        node.wait_for(GROUP, PATIENCE, |view| offset(view) > first);
+        group.servers[1].kill9();
+        let is =
+            |view: &Value, state| instance(view, &moved).is_some_and(|it| it["state"] == state);
+        node.wait_for(GROUP, PATIENCE, |view| is(view, "down"));
+        group.let_names_lead_to([0, other, 2]);
+        node.wait_for(GROUP, PATIENCE, |view| is(view, "up"));
+        let answer =
+            node.post(&format!("/v1/groups/{GROUP}/switchover"), &format!(r#"{{"to":"{moved}"}}"#));
+        let why = format!("{moved} leads to {} now", group.addrs[other]);
+        assert!(answer.status == 409 && answer.body.contains(&why), "{}", answer.body);
+
+        group.servers[master].kill9();
+        let view = node.wait_for(GROUP, PATIENCE, |view| view["master"] != group.addrs[master]);
+        assert_eq!(view["master"], group.addrs[other], "{}", node.log());
+        group.servers[other].cmd(&["SET", "round", round]);
+
+        group.restore_names();
+        group.restart_as_replica(master, other);
+        group.restart_as_replica(1, other);
+        group.wait_until_all_have(&node, round);
+        node.stop();
     }
 }
