@@ -73,6 +73,7 @@ enum DeferredMessage {
     Occurrence(GroupName, Token, Box<Occurrence>),
     Notice(Notice),
     Answer(RequestId, Answer),
+    CaughtUp(oneshot::Sender<()>),
 }
 
 /// The state of one round of the loop.
@@ -213,6 +214,7 @@ impl Driver {
                         let _ = waiting.send(answer);
                     }
                 }
+                DeferredMessage::CaughtUp(reply) => drop(reply.send(())),
             }
         }
     }
@@ -257,7 +259,8 @@ impl Driver {
                 let _ = reply.send(sights);
                 self.run_actions(round).await;
             }
-            Inbound::CaughtUp(reply) => drop(reply.send(())),
+            // An event of the broker may have arrived just after its queue was checked.
+            Inbound::CaughtUp(reply) => round.deferred.push(DeferredMessage::CaughtUp(reply)),
             Inbound::Hint(groups) => {
                 round
                     .pending_events

@@ -25,6 +25,7 @@ mod write;
 mod zk;
 mod zk_place;
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -140,6 +141,8 @@ struct ExternalInner {
     /// Why the store would refuse a decision although the session works: a sentence.
     write_problem: Mutex<Option<String>>,
     failed_calls: Mutex<unreached::FailedCalls>,
+    /// The last change of the store that this node knows. It is set first, because the core may answer a request at once.
+    newest: AtomicU64,
     /// The last change of the store that was sent to the core.
     applied: watch::Sender<u64>,
     /// Incremented when the members change.
@@ -179,6 +182,7 @@ impl ExternalBroker {
             problem: Mutex::default(),
             write_problem: Mutex::default(),
             failed_calls: Mutex::default(),
+            newest: AtomicU64::default(),
             applied: watch::Sender::default(),
             members_changed: watch::Sender::default(),
             secret: watch::Sender::default(),
@@ -223,7 +227,7 @@ impl ExternalBroker {
 
     /// The last change of the store on this node. Everything that this node committed is at or before it.
     pub(crate) fn log_index(&self) -> u64 {
-        *self.0.applied.borrow()
+        self.0.newest.load(Ordering::SeqCst)
     }
 
     /// Waits until this node has read a change of the store and sent the events for it.

@@ -364,9 +364,10 @@ impl RaftBroker {
 
     /// The index of the newest log entry on this node. Everything that the node committed is at or before this index.
     pub(crate) fn log_index(&self) -> u64 {
-        self.running()
-            .and_then(|running| running.raft.metrics().borrow().last_log_index)
-            .unwrap_or_default()
+        let Some(running) = self.running() else { return 0 };
+        // Raft renews its metrics at the end of a round, in which it may already have reported a commit.
+        let logged = running.raft.metrics().borrow().last_log_index;
+        logged.max(running.applied.newest_index()).unwrap_or_default()
     }
 
     /// Waits until this node has applied the log up to an entry, and reported the results. Returns early if Raft stops.

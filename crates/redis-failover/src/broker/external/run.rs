@@ -3,6 +3,7 @@
 mod news;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use failover_core::event::Event;
@@ -147,6 +148,7 @@ impl ExternalBroker {
         self.cluster_state().begin(served.own.clone(), session.lease());
         // The numbers of the store's changes begin at an earlier point if it was restored from a backup.
         lasting.groups.forget_own_writes();
+        self.0.newest.store(0, Ordering::SeqCst);
         self.0.applied.send_replace(0);
         *lock(&self.0.session) = Some(Arc::clone(&session));
         let (lost, mut lose) = mpsc::channel(1);
@@ -192,10 +194,7 @@ impl ExternalBroker {
                         self.warn(lasting, format!("did not store a decision: {why}"));
                     }
                     let (events, index) = served.writer.handle_write_result(end, &mut lasting.groups);
-                    self.send_events(events).await;
-                    if let Some(index) = index {
-                        self.mark_applied(index);
-                    }
+                    self.send_events_up_to(index.unwrap_or_default(), events).await;
                 }
                 // The writer reports the current write itself, so nothing is read until it has ended.
                 next = served.watch.next(), if !served.writer.is_writing() => news = Some(next),
@@ -360,7 +359,10 @@ impl ExternalBroker {
         }
     }
 
-    fn mark_applied(&self, index: u64) {
+    /// Sends the events for the changes of the store up to `index`.
+    async fn send_events_up_to(&self, index: u64, events: Vec<Event>) {
+        self.0.newest.fetch_max(index, Ordering::SeqCst);
+        self.send_events(events).await;
         self.0.applied.send_if_modified(|applied| {
             let is_later = index > *applied;
             *applied = (*applied).max(index);
@@ -382,3 +384,6 @@ impl ExternalBroker {
         lasting.problem_log.log(format!("{} {why}", self.name()), self.0.clock.now());
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -127,6 +127,11 @@ impl Applied {
         (std::mem::replace(seen, agreed) != agreed).then(|| state.membership.clone())
     }
 
+    /// The index of the last entry that was applied, whether or not it has been reported yet.
+    pub(crate) fn newest_index(&self) -> Option<u64> {
+        self.shared.state().last.map(|last| last.index)
+    }
+
     /// The last entry that was applied and reported.
     pub(crate) fn last(&self) -> watch::Receiver<Option<LogId>> {
         self.last.clone()

@@ -82,7 +82,7 @@ impl ExternalBroker {
         }
         lasting.groups.mark_read_up_to(index);
         let events = lasting.groups.take_events();
-        self.send_events(events).await;
+        self.send_events_up_to(index, events).await;
         let voters = self.cluster_state().voters();
         lasting.joined |= voters.contains(&self.0.settings.own_node.node);
         if is_whole {
@@ -95,7 +95,6 @@ impl ExternalBroker {
             self.send_events(vec![Event::Voters(voters)]).await;
             self.0.members_changed.send_modify(|count| *count += 1);
         }
-        self.mark_applied(index);
         Ok(())
     }
 
