@@ -66,3 +66,17 @@ pub(crate) fn group_of_three() -> Desk {
     desk.add_group("a", 1, &[("b", 2), ("c", 3)]);
     desk
 }
+
+/// The operator lists the replicas of `a` by these names, which they do not announce. They run at the addresses from 2 on.
+pub(crate) fn group_with_listed_names(names: &[&str]) -> Desk {
+    let mut desk = Desk::new(&[]);
+    let numbered = || names.iter().zip(2..);
+    desk.start("a", 1, Role::Master { replicas: numbered().map(|(_, at)| ip(at)).collect() });
+    for (name, number) in numbered() {
+        desk.start(name, number, replica_of_name("a"));
+    }
+    let replicas = names.iter().map(|name| on_host(name)).collect();
+    desk.ask(Request::Add(vec![GroupSpec { name: None, master: on_host("a"), replicas }]));
+    desk.pass(3000);
+    desk
+}

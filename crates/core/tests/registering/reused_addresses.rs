@@ -183,20 +183,9 @@ fn a_name_follows_the_failover_of_a_node_that_started_after_the_master_died() {
     assert_eq!(desk.hosts(), ["10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
 }
 
-/// `b` is listed by its name, and does not announce it.
-fn group_with_a_listed_name() -> Desk {
-    let mut desk = Desk::new(&[]);
-    desk.start("a", 1, listing(&["10.0.0.2"]));
-    desk.start("b", 2, replica_of_name("a"));
-    let spec = GroupSpec { name: None, master: on_host("a"), replicas: vec![on_host("b")] };
-    desk.ask(Request::Add(vec![spec]));
-    desk.pass(3000);
-    desk
-}
-
 /// `b` has restarted at a new address, and was promoted before its name led there.
 fn promoted_under_its_address() -> Desk {
-    let mut desk = group_with_a_listed_name();
+    let mut desk = group_with_listed_names(&["b"]);
     desk.stop(&[2]);
     desk.servers.extend([(ip(1), listing(&["10.0.0.3"])), (ip(3), replica_of_name("a"))]);
     desk.pass(3000);
@@ -246,7 +235,7 @@ fn a_replica_that_was_promoted_under_its_new_address_gets_its_name_back_when_all
 
 #[test]
 fn a_listed_name_stays_after_its_address_went_to_the_master_and_the_node_restarted() {
-    let mut before = group_with_a_listed_name();
+    let mut before = group_with_listed_names(&["b"]);
     before.stop(&[1, 2]);
     before.sockets.remove(&on_host("b"));
     before.start("a", 2, listing(&[]));

@@ -3,18 +3,6 @@
 use super::desk::*;
 use super::hosts::*;
 
-/// The master `a` lists its replicas by their addresses, and the operator by the names `b` and `c`.
-fn group_with_listed_names() -> Desk {
-    let mut desk = Desk::new(&[]);
-    desk.start("a", 1, listing(&["10.0.0.2", "10.0.0.3"]));
-    desk.start("b", 2, replica_of_name("a"));
-    desk.start("c", 3, replica_of_name("a"));
-    let replicas = ["b", "c"].map(on_host).into();
-    desk.ask(Request::Add(vec![GroupSpec { name: None, master: on_host("a"), replicas }]));
-    desk.pass(3000);
-    desk
-}
-
 impl Desk {
     /// Lets a name lead to the only replica that is left.
     fn point_name_at(mut self, name: &str, number: u8) -> Self {
@@ -47,7 +35,7 @@ fn failover(to: Option<&str>) -> Request {
 fn a_replica_is_elected_under_its_own_name_and_not_under_one_that_was_moved_to_it() {
     // Both orders, because the address decides among equals.
     for (moved, own, number) in [("b", "c", 3), ("c", "b", 2)] {
-        let mut desk = group_with_listed_names().point_name_at(moved, number);
+        let mut desk = group_with_listed_names(&["b", "c"]).point_name_at(moved, number);
         assert_eq!(desk.successor(failover(None)), Ok(on_host(own)));
     }
 }
@@ -56,7 +44,7 @@ fn a_replica_is_elected_under_its_own_name_and_not_under_one_that_was_moved_to_i
 fn a_request_for_a_name_that_was_moved_to_another_replica_is_refused() {
     let (to, timeout) = (Some(on_host("b")), Duration::from_secs(2));
     let switchover = Request::Switchover { group: group(), to, timeout, dry_run: true, by: None };
-    let mut desk = group_with_listed_names().point_name_at("b", 3);
+    let mut desk = group_with_listed_names(&["b", "c"]).point_name_at("b", 3);
     for request in [switchover, failover(Some("b"))] {
         let why = "b:1 leads to c:1 now: choose c:1, or point b:1 at its own server again";
         assert_eq!(desk.successor(request), Err(why.to_owned()));
@@ -66,7 +54,7 @@ fn a_request_for_a_name_that_was_moved_to_another_replica_is_refused() {
 /// Here the name that came last is the right one, and the other is outdated.
 #[test]
 fn a_replica_that_restarted_at_the_address_of_a_dead_one_can_be_promoted_under_its_name() {
-    let mut desk = group_with_listed_names();
+    let mut desk = group_with_listed_names(&["b", "c"]);
     desk.stop(&[2, 3]);
     desk.start("c", 3, replica_of_name("a"));
     desk.pass(3000);
