@@ -3,6 +3,7 @@
 CARGO ?= cargo
 SEEDS ?= 3000
 LATE_SEEDS ?= 1000
+NEWEST_SEEDS ?= 1000
 CUT_SEEDS ?= 1000
 NAME_SEEDS ?= 1000
 FLUSH_SEEDS ?= 1000
@@ -88,6 +89,7 @@ soak: deps
 sim:
 	$(CARGO) run --release -p failover-sim -- --seeds $(SEEDS) --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(LATE_SEEDS) --late-commits --shrink
+	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(NEWEST_SEEDS) --newest-only --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(CUT_SEEDS) --cut-leader --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(FLUSH_SEEDS) --flavor redis --flushdb --shrink
 	$(CARGO) run --release -p failover-sim -- --seeds $(DUMP_SEEDS) --flavor redis --undated-dumps --shrink

@@ -7,8 +7,8 @@ use failover_core::mutation::Mutation;
 use failover_sim::{DriverMistake, Naming, Options, cores, scenario};
 
 pub(crate) const USAGE: &str = "\
-usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--cut-leader] [--names HOW]
-                    [--role-name] [--flushdb] [--undated-dumps] [--mutation NAME] [--shrink]
+usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--newest-only] [--cut-leader]
+                    [--names HOW] [--role-name] [--flushdb] [--undated-dumps] [--mutation NAME] [--shrink]
        failover-sim --seeds N [--from N] [--except N] [--jobs N] [--digests], and the flags of --seed
        failover-sim --scenario FILE [--shrink]
        failover-sim --journal FILE
@@ -24,6 +24,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--c
   --jobs N         seeds at the same time (default: all cores)
   --flavor NAME    the kind of servers: redis or ledisdb (default: drawn from the seed)
   --late-commits   the broker often reports an outcome as unknown, and commits the proposal later
+  --newest-only    a node that is behind reads only the newest entry of a group, as with ZooKeeper and etcd
   --cut-leader     the leader of several nodes is cut off from a server most of the time
   --names HOW      servers restart at other addresses, and their names are announced or listed
   --role-name      the group is registered by a name that a script moves to each new master; addresses stay
@@ -165,6 +166,7 @@ fn set_seed_flag(
         "--cut-leader" => options.cut_leader = true,
         "--role-name" => options.role_name = true,
         "--late-commits" => options.late_commits = true,
+        "--newest-only" => options.newest_only = true,
         "--flushdb" => options.flushdb = true,
         "--undated-dumps" => options.undated_dumps = true,
         "--flavor" => options.flavor = Some(flavor_of(&value()?)?),

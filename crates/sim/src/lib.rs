@@ -89,6 +89,8 @@ pub struct Options {
     pub undated_dumps: bool,
     /// Whether the broker often reports the outcome of a proposal as unknown, and commits it up to 300 ms later.
     pub late_commits: bool,
+    /// Whether a node that is behind reads only the newest entry of a group, as with ZooKeeper and etcd.
+    pub newest_only: bool,
     /// Whether the leader of several nodes is cut off from a server most of the time.
     pub cut_leader: bool,
     /// Whether the group is registered by a name that a script moves to each new master. The servers keep their addresses.
@@ -133,6 +135,7 @@ impl Default for Options {
             flushdb: false,
             undated_dumps: false,
             late_commits: false,
+            newest_only: false,
             cut_leader: false,
             role_name: false,
             names: None,

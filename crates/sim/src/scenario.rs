@@ -36,6 +36,8 @@ pub struct Scenario {
     pub flavor: Flavor,
     /// See [`Options::late_commits`].
     pub late_commits: bool,
+    /// See [`Options::newest_only`].
+    pub newest_only: bool,
     /// See [`Options::flushdb`].
     pub flushdb: bool,
     /// See [`Options::undated_dumps`].
@@ -61,6 +63,7 @@ impl Scenario {
             faults_for: options.faults_for,
             flavor: outcome.flavor,
             late_commits: options.late_commits,
+            newest_only: options.newest_only,
             flushdb: options.flushdb,
             undated_dumps: options.undated_dumps,
             names: options.names,
@@ -82,6 +85,7 @@ impl Scenario {
             faults_for: self.faults_for,
             flavor: Some(self.flavor),
             late_commits: self.late_commits,
+            newest_only: self.newest_only,
             flushdb: self.flushdb,
             undated_dumps: self.undated_dumps,
             names: self.names,
@@ -102,6 +106,7 @@ impl Scenario {
             faults_for: Duration::ZERO,
             flavor: Flavor::Redis,
             late_commits: false,
+            newest_only: false,
             flushdb: false,
             undated_dumps: false,
             names: None,
@@ -134,6 +139,7 @@ impl Scenario {
                         flavor(rest).ok_or_else(|| wrong("names an unknown flavor"))?;
                 }
                 "late-commits" => scenario.late_commits = true,
+                "newest-only" => scenario.newest_only = true,
                 "flushdb" => scenario.flushdb = true,
                 "undated-dumps" => scenario.undated_dumps = true,
                 "role-name" => scenario.role_name = true,
@@ -175,6 +181,9 @@ impl Scenario {
         }
         if self.late_commits {
             text += "late-commits\n";
+        }
+        if self.newest_only {
+            text += "newest-only\n";
         }
         if self.flushdb {
             text += "flushdb\n";
@@ -273,6 +282,7 @@ mod tests {
             faults_for: Duration::from_secs(60),
             flavor: Flavor::Ledisdb,
             late_commits: true,
+            newest_only: true,
             flushdb: true,
             undated_dumps: true,
             names: Some(Naming::Listed),

@@ -148,6 +148,8 @@ pub struct World {
     role_name: RoleName,
     /// Set if the servers are known by names.
     routes: Option<Routes>,
+    /// See [`Options::newest_only`].
+    reads_newest_only: bool,
     /// See [`Options::role_name`].
     has_script: bool,
     /// The generator for the cuts of [`Options::cut_leader`], if the run has them.

@@ -35,6 +35,12 @@ fn seeds_hold_when_proposals_are_committed_after_their_outcome_was_unknown() {
     assert_no_violation((0..40).chain([113, 3271, 24_901]), &options, "--late-commits");
 }
 
+#[test]
+fn seeds_hold_when_nodes_that_are_behind_read_only_the_newest_entry() {
+    let options = Options { newest_only: true, ..Options::default() };
+    assert_no_violation(0..40, &options, "--newest-only");
+}
+
 /// In seed 3558 a replica wakes up after an abandoned promotion, and reads old data of the master. In seed 9134 a LedisDB
 /// replica begins to load a copy between its reading and the election.
 #[test]

@@ -1,5 +1,6 @@
 //! A model of the cluster: the leader, the commits on each node, and the messages between nodes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use failover_core::action::Command;
@@ -134,7 +135,11 @@ impl World {
             return;
         }
         let missing = self.broker.log_from(self.nodes[node].applied);
+        let is_foreign = |proposal: &ModelProposal| proposal.node != node;
         let (missing, record) = match missing.len() {
+            _ if self.reads_newest_only && missing.iter().all(is_foreign) => {
+                (with_newest_entries(missing), None)
+            }
             ..=CHANGES_MAX => (missing.to_vec(), None),
             _ => (Vec::new(), Some(self.broker.record().clone())),
         };
@@ -287,4 +292,19 @@ impl World {
             self.at_node(leader, life, NodeInput::Event(event));
         }
     }
+}
+
+/// The proposals as a node learns them that reads the store only now: it finds each entry of the history, but only the newest
+/// state of a group. A removal is not skipped.
+fn with_newest_entries(proposals: &[ModelProposal]) -> Vec<ModelProposal> {
+    let (mut proposals, mut newest) = (proposals.to_vec(), BTreeMap::new());
+    for change in proposals.iter_mut().flat_map(|proposal| &mut proposal.changes).rev() {
+        match &mut change.entry {
+            Some(entry) => {
+                *entry = newest.entry(change.group.clone()).or_insert(entry.clone()).clone()
+            }
+            None => drop(newest.remove(&change.group)),
+        }
+    }
+    proposals
 }

@@ -88,6 +88,7 @@ impl World {
             servers,
             strangers: Strangers::draw(seed, flavor, options.draw),
             role_name: RoleName::draw(seed, options.draw && !has_names),
+            reads_newest_only: options.newest_only,
             has_script: options.role_name,
             routes: has_names.then(|| Routes::new(NameService::new(seed, count), options.names)),
             cut_rng: (options.cut_leader && count > 1).then(|| Rng::with_seed(seed ^ 0xc071)),
