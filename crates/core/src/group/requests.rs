@@ -55,7 +55,7 @@ impl Group {
         let name = &self.knowledge.name;
         if self.entry().saga.is_some() {
             let why =
-                format!("another change of the group {name} must finish first; try again then");
+                format!("another change of the group {name} must finish first; try again later");
             return Err((RefusalCode::Busy, why));
         }
         let others_act = others_act || self.is_left_to_others();

@@ -226,7 +226,7 @@ impl OpenRequest {
 
     fn refuse_unknown(&mut self, orders: &mut Orders, why: &str) {
         let why = format!(
-            "the outcome is not known yet ({why}); the change is completed or undone: check the group and its history"
+            "the outcome is not known yet ({why}); the change will be completed or undone: check the group and its history"
         );
         self.refuse(orders, RefusalCode::UnknownOutcome, why);
     }

@@ -191,7 +191,7 @@ impl ExternalBroker {
                 Some(why) = lose.recv() => return Some(why),
                 end = served.writer.wait_for_write() => {
                     if let Err(NotWritten::Refused(why)) = &end {
-                        self.warn(lasting, format!("did not store a decision: {why}"));
+                        self.warn(lasting, format!("{} did not store a decision: {why}", self.name()));
                     }
                     let (events, index) = served.writer.handle_write_result(end, &mut lasting.groups);
                     self.send_events_up_to(index.unwrap_or_default(), events).await;
@@ -376,12 +376,15 @@ impl ExternalBroker {
 
     fn report_no_session(&self, lasting: &mut LastingState, why: &str) {
         self.set_problem(why);
-        self.warn(lasting, format!("has no session: {why}; trying again"));
+        self.warn(
+            lasting,
+            format!("this node has no session with {}: {why}; trying again", self.name()),
+        );
     }
 
     /// Logs a problem of the store when it is new, and again after a while.
-    fn warn(&self, lasting: &mut LastingState, why: String) {
-        lasting.problem_log.log(format!("{} {why}", self.name()), self.0.clock.now());
+    fn warn(&self, lasting: &mut LastingState, sentence: String) {
+        lasting.problem_log.log(sentence, self.0.clock.now());
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use failover_core::event::{Event, ProposalId};
 use failover_core::node::Token;
 use failover_core::record::Change;
+use openraft::error::RaftError;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
@@ -208,9 +209,11 @@ async fn write(
     let batch = Batch { proposals: proposals.into() };
     let why = match timeout(END_TIMEOUT, raft.client_write(batch)).await {
         Ok(Ok(_)) => "the log continued without a result for it".to_owned(),
-        Ok(Err(error)) => {
-            format!("this node may have lost the leadership before there was an agreement: {error}")
+        Ok(Err(RaftError::APIError(_))) => {
+            "this node lost the leadership before there was an agreement".to_owned()
         }
+        // The reason is in the log and in `/v1/health`.
+        Ok(Err(RaftError::Fatal(_))) => "Raft has stopped in this node".to_owned(),
         Err(_) => format!("there was no agreement within {} s", END_TIMEOUT.as_secs()),
     };
     for number in numbers {
