@@ -113,13 +113,15 @@ impl Cluster {
 
     /// Why a request cannot be carried out yet: its result needs fields of the record that a member of an older release would
     /// drop, or a member that did not answer yet may be one.
-    pub(crate) fn refusal_reason(&self, request: &Request) -> Option<String> {
+    pub(crate) async fn refusal_reason(&self, request: &Request) -> Option<String> {
         let needs_new_fields = matches!(
             request,
             Request::Tune { .. } | Request::LeaveToOthers { .. } | Request::AddPaused { .. }
         );
         let why = match self {
-            Self::MultiNode(several) if needs_new_fields => several.why_fields_may_be_dropped(),
+            Self::MultiNode(several) if needs_new_fields => {
+                several.why_fields_may_be_dropped().await
+            }
             Self::Alone { .. } | Self::MultiNode(_) => None,
             #[cfg(test)]
             Self::Fake(_) => None,

@@ -228,7 +228,7 @@ impl ApiState {
         &self,
         request: event::Request,
     ) -> Result<Option<Box<event::Replacement>>, Problem> {
-        if let Some(why) = self.cluster.refusal_reason(&request) {
+        if let Some(why) = self.cluster.refusal_reason(&request).await {
             return Err(Problem::new(ErrorCode::Refused, why));
         }
         let limit = self.limits.answer_timeout + extra_timeout(&request);

@@ -8,6 +8,7 @@ use failover_core::addr::Addr;
 use failover_core::event::RefusalCode;
 use failover_core::node::NodeId;
 use failover_core::time::Time;
+use futures_util::future::join_all;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::{ClusterView, Neighbour, Timing};
@@ -178,10 +179,16 @@ impl MultiNodeCluster {
     }
 
     /// Why a member may drop unknown fields of the record, if there is such a member.
-    pub(super) fn why_fields_may_be_dropped(&self) -> Option<String> {
-        let others = self.broker.members().into_iter().map(|member| member.id);
-        others.filter(|id| *id != self.me).find_map(|id| {
-            match self.statuses().get(&id).map(|answer| answer.status.keeps_settings) {
+    pub(super) async fn why_fields_may_be_dropped(&self) -> Option<String> {
+        let members = self.broker.members().into_iter().map(|member| member.id);
+        let others: Vec<NodeId> = members.filter(|id| *id != self.me).collect();
+        // A member that has just started, or was just upgraded, would be asked only a second later.
+        let keeps =
+            |id: &NodeId| self.statuses().get(id).map(|answer| answer.status.keeps_settings);
+        let doubted = others.iter().filter(|id| keeps(id) != Some(true));
+        join_all(doubted.map(|id| self.clone().poll_member(id.clone()))).await;
+        others.iter().find_map(|id| {
+            match keeps(id) {
                 Some(true) => None,
                 Some(false) => Some(format!("{id} runs an older release that cannot store this: upgrade it")),
                 None => Some(format!(

@@ -112,7 +112,7 @@ pub(super) async fn tune(
             return Ok(());
         }
         let request = Request::Tune { group: name.clone(), changes };
-        let refusal = match context.cluster.refusal_reason(&request) {
+        let refusal = match context.cluster.refusal_reason(&request).await {
             Some(why) => why,
             None => match context.requests.ask_within(request, ANSWER_TIMEOUT).await {
                 Some(Answer::Done | Answer::Replaced(_)) => return Ok(()),

@@ -12,9 +12,10 @@ fn a_setting_changed_at_one_node_applies_on_all_and_survives_restarts() {
     let path = format!("/v1/groups/{}/settings", group.master.addr());
     let follower = cluster.follower();
     let set = |body: &str| cluster.node(follower).request("PATCH", &path, body);
-    // The node must first learn that all other nodes can store the setting.
     let changed = wait_until("the settings can be changed", PATIENCE, || {
         let answer = set(r#"{"max_down_time_ms":1200,"quorum":2}"#);
+        // A node asks the others whether they can store the setting, if it does not know that yet.
+        assert!(!answer.body.contains("has not answered"), "{}", answer.body);
         (answer.status == 200).then_some(answer)
     });
     let wanted = serde_json::json!({ "value": 1200, "from": "request" });
