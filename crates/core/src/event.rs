@@ -70,6 +70,9 @@ pub enum Event {
     /// The broker reports which voters are absent. It may do so only on the leader, and report none elsewhere.
     Absent(Vec<NodeId>),
     /// Changes were committed, by this node or another.
+    ///
+    /// A broker that keeps only the newest entry of a group may put that one into earlier changes of other nodes too. So the core
+    /// sees each entry of the history, but not each state of a group.
     Committed {
         /// The id of the proposal, if this node made it.
         id: Option<ProposalId>,

@@ -388,7 +388,7 @@ impl Fleet {
     }
 
     /// Replaces the whole record. Known groups keep their watches. No notices are published for the differences, except for
-    /// a changed master.
+    /// a changed master and a removed group.
     fn restored(&mut self, now: Time, record: Record) {
         if self.leadership == Leadership::None && !self.led {
             // At startup there has been no time to elect a leader or to hear from one.
@@ -399,6 +399,7 @@ impl Fleet {
             self.groups.keys().filter(|name| record.entry(name).is_none()).cloned().collect();
         for name in gone {
             self.drop_group(&name);
+            self.publish(now, &name, What::GroupRemoved, &format!("{name} is no longer monitored"));
         }
         self.record = record;
         self.owners.restore(&self.record);

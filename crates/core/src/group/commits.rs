@@ -24,7 +24,9 @@ impl Group {
         self.knowledge.failovers.recall(now, me, entry, history);
     }
 
-    /// A change of this group was committed.
+    /// A change of this group was committed. `entry` may be newer than that change, as [`Event::Committed`] explains.
+    ///
+    /// [`Event::Committed`]: crate::event::Event::Committed
     pub fn committed(
         &mut self,
         ctx: &Context<'_>,
@@ -34,8 +36,13 @@ impl Group {
         history: Option<&HistoryEntry>,
     ) {
         let before = self.knowledge.record.commit(ctx, Arc::clone(&entry), revision);
-        self.knowledge.failovers.note_commit(ctx.now, &before, &entry);
+        self.knowledge.failovers.note_commit(ctx.now, &entry, history);
         self.knowledge.note_entry(ctx.now, &before);
+        if history.is_some_and(|ended| ended.promoted_other_than(&entry.master)) {
+            // This node never had that master in its record, and what it knows of the present one is from before.
+            self.knowledge.reign.restore(ctx.now);
+            self.knowledge.members.forget_followers();
+        }
         if history.is_some_and(HistoryEntry::is_loss) {
             // Another node may notice the restart later than the leader.
             let margin =

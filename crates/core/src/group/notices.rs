@@ -137,7 +137,7 @@ pub(super) fn of_master(
     let (old, new, epoch) = (&before.master, &see.record.master, see.record.epoch);
     let sentence = if new == old {
         return None;
-    } else if history.is_some_and(|history| history.kind == Kind::Adoption) {
+    } else if history.is_some_and(|it| it.kind == Kind::Adoption && it.epoch == epoch) {
         format!(
             "{new} was made the master by hand in place of {old}, and is the recorded one since epoch {epoch}"
         )
@@ -147,8 +147,8 @@ pub(super) fn of_master(
             "{new} is the master since epoch {epoch}, verified and recorded; it was promoted {ms:.1} ms after the first sign, \
              in place of {old}"
         )
-    } else if epoch != before.epoch {
-        // This node was too far behind to hear of it when it happened.
+    } else if epoch != before.epoch || before.promotion().is_some_and(|saga| saga.target == *new) {
+        // This node was too far behind to hear of it when it happened. It may know the decision, and so the epoch.
         format!("{new} is the master since epoch {epoch}; before it was {old}")
     } else {
         return Some((

@@ -35,29 +35,32 @@ impl RecentFailovers {
         entry: &GroupEntry,
         history: &[Arc<HistoryEntry>],
     ) {
-        let is_done = |entry: &&Arc<HistoryEntry>| {
-            entry.kind == Kind::Failover
-                && entry.outcome == Outcome::Done
-                && entry.new_master.is_some()
-        };
+        // Epochs are used again after a backup was restored, or the group was registered again.
+        self.0.retain(|epoch, _| *epoch <= entry.epoch);
         let mut clock_errors = BTreeMap::from([(me, Duration::ZERO)]);
-        for done in history.iter().rev().filter(is_done).take(FLAPPING_FAILOVERS) {
+        for done in history.iter().rev().filter(|it| is_done_failover(it)).take(FLAPPING_FAILOVERS)
+        {
             let at = done.finished_at.unwrap_or(now);
             // One error for each clock keeps the time between its failovers.
             let error =
                 clock_errors.entry(&done.leader).or_insert(now.since(at).min(CLOCK_ERROR_MAX));
             self.note_failover(done.epoch, (at + *error).min(now));
         }
-        if let Some(saga) = entry.promoted().filter(|saga| saga.history.kind == Kind::Failover) {
-            self.note_failover(saga.history.epoch, now);
-        }
+        self.note_commit(now, entry, None);
     }
 
-    /// Records a commit if it is a failover.
-    pub(crate) fn note_commit(&mut self, now: Time, before: &GroupEntry, entry: &GroupEntry) {
-        let kind = entry.saga.as_ref().map(|saga| saga.history.kind);
-        if entry.master != before.master && kind == Some(Kind::Failover) {
-            self.note_failover(entry.epoch, now);
+    /// Records a commit if it is a failover. A node that is behind may learn only of its end.
+    pub(crate) fn note_commit(
+        &mut self,
+        now: Time,
+        entry: &GroupEntry,
+        ended: Option<&HistoryEntry>,
+    ) {
+        if let Some(done) = ended.filter(|ended| is_done_failover(ended)) {
+            self.note_failover(done.epoch, now);
+        }
+        if let Some(saga) = entry.promoted().filter(|saga| saga.history.kind == Kind::Failover) {
+            self.note_failover(saga.history.epoch, now);
         }
     }
 
@@ -67,6 +70,10 @@ impl RecentFailovers {
             self.0.pop_first();
         }
     }
+}
+
+fn is_done_failover(entry: &HistoryEntry) -> bool {
+    entry.kind == Kind::Failover && entry.outcome == Outcome::Done && entry.new_master.is_some()
 }
 
 impl See<'_> {

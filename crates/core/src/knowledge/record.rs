@@ -240,6 +240,13 @@ impl GroupEntry {
 }
 
 impl HistoryEntry {
+    /// Whether this change gave the group a master, and another one than `addr`.
+    pub(crate) fn promoted_other_than(&self, addr: &Addr) -> bool {
+        (self.kind.promotes() || self.kind == Kind::Adoption)
+            && self.outcome == Outcome::Done
+            && self.new_master.as_ref().is_some_and(|new| new != addr)
+    }
+
     /// Appends a sentence to the reason.
     pub(crate) fn add_reason(&mut self, more: &str) {
         self.reason = format!("{}; {more}", self.reason);

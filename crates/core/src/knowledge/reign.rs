@@ -89,7 +89,7 @@ impl Reign {
         self.was_empty = false;
     }
 
-    /// The whole record was restored, so earlier readings may be about a different master.
+    /// This node has missed changes of the record, so earlier readings may be about a different master.
     pub(crate) fn restore(&mut self, now: Time) {
         self.since = now;
     }

@@ -17,6 +17,7 @@ mod requested;
 mod restarts;
 mod resume;
 mod rush;
+mod skipped_states;
 mod slow;
 mod storm;
 #[path = "../common/timers.rs"]

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use common::scenario::play;
 use common::script::Script;
-use common::together::{came_to_fault, guard, guard_with_faulty_leader};
+use common::store::on_each_external;
+use common::together::{came_to_fault, guard, guard_with_faulty_leader, start_guard};
 use common::webhook::{Answer, Delivery, Webhook};
 use common::{Cluster, Group, PATIENCE, ServerKind, Writer, wait_until};
 
@@ -43,7 +44,7 @@ fn one_node_runs_the_hooks_and_the_others_observe() {
         cluster.set_for(node, &notify.flag("notification_script"));
         cluster.set_for(node, &reconfig.flag("client_reconfig_script"));
     }
-    let cluster = common::together::start_guard(cluster, &group, &[]);
+    let cluster = start_guard(cluster, &group, &[]);
     cluster.leader_of_all();
     group.master.kill9();
     let entry = cluster.wait_for_failover(&name);
@@ -62,6 +63,33 @@ fn one_node_runs_the_hooks_and_the_others_observe() {
         assert_eq!(told, usize::from(node == leader), "node {node}: {:?}", notify.args());
         assert_eq!(reconfig.args().len(), 1, "node {node}: {:?}", reconfig.args());
     }
+}
+
+/// The node knows the decision. When it continues, the store has only the state after the failover.
+#[test]
+fn a_node_that_was_paused_during_a_failover_runs_its_script() {
+    on_each_external(|agree| {
+        let mut group = Group::start(ServerKind::Redis, 1);
+        let name = group.master.addr();
+        let reconfig = Script::new("");
+        let mut cluster = Cluster::plan_by(agree, 3);
+        cluster.set_fault(0, "before-promote-send=stop");
+        cluster.set_for(1, &reconfig.flag("client_reconfig_script"));
+        let mut cluster = start_guard(cluster, &group, &[]);
+        cluster.make_leader(0);
+        cluster.wait_until_guarded(&name, &group.addrs());
+        group.master.kill9();
+        cluster.wait_until_frozen(0);
+        wait_until("the follower knows the decision", PATIENCE, || {
+            cluster.log(1).contains("failover decided").then_some(())
+        });
+        cluster.freeze(1);
+        cluster.thaw(0);
+        cluster.wait_for_failover(&name);
+        cluster.thaw(1);
+        let (old, new) = (group.master.port(), group.replicas[0].port());
+        reconfig.wait_for(&format!("{name} observer start 127.0.0.1 {old} 127.0.0.1 {new}"));
+    });
 }
 
 /// The next leader delivers what the old leader could not, with the same content.

@@ -375,29 +375,32 @@ fn missed_changes(
     seen: Option<&GroupInStore>,
 ) -> Option<Vec<Change>> {
     let known = sent.revision(name);
-    let Some(entry) = seen.and_then(|seen| seen.entry.as_ref()) else {
-        let gone = Change {
-            group: name.clone(),
-            expect: known,
-            what: format!("{name} is no longer monitored"),
-            entry: None,
-            history: None,
-        };
-        return Some(if known == 0 { Vec::new() } else { vec![gone] });
+    let removal = (known != 0).then(|| Change {
+        group: name.clone(),
+        expect: known,
+        what: format!("{name} is no longer monitored"),
+        entry: None,
+        history: None,
+    });
+    let Some(stored) = seen.and_then(|seen| seen.entry.as_ref()) else {
+        return Some(Vec::from_iter(removal));
     };
-    let history = seen.map(|seen| &seen.history);
-    let from = if known == 0 { sent.removed() } else { known };
-    if entry.revision < from || entry.revision - from > MISSED_MAX {
+    // Only a group that was removed and registered again has a shorter history than before.
+    let is_new = sent.entry(name).is_none_or(|sent| stored.entry.history_next < sent.history_next);
+    let from = if is_new { sent.removed().max(known) } else { known };
+    if stored.revision < from || stored.revision - from > MISSED_MAX {
         return None;
     }
-    let change = |revision: Revision| Change {
-        group: name.clone(),
-        expect: if known == 0 && revision == from + 1 { 0 } else { revision - 1 },
-        what: entry.what.clone(),
-        entry: Some(entry.entry.clone()),
-        history: history.and_then(|history| history.get(&revision)).cloned(),
+    let change = |revision: Revision| {
+        let (expect, what) = match is_new && revision == from + 1 {
+            true => (0, format!("{} is monitored from now on", stored.entry.master)),
+            false => (revision - 1, stored.what.clone()),
+        };
+        let history = seen.and_then(|seen| seen.history.get(&revision)).cloned();
+        Change { group: name.clone(), expect, what, entry: Some(stored.entry.clone()), history }
     };
-    Some((from + 1..=entry.revision).map(change).collect())
+    let changes = (from + 1..=stored.revision).map(change);
+    Some(removal.filter(|_| is_new).into_iter().chain(changes).collect())
 }
 
 /// The stored group after a change.

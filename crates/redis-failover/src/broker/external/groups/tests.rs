@@ -189,6 +189,49 @@ fn missed_changes_are_reported_with_their_history() {
     assert_eq!(record_of(&events, record), leader.record());
 }
 
+/// What a follower tells its core when it has `known`, and reads the store again only after all of `missed`.
+fn events_after(known: Change, missed: &[Change]) -> Vec<Event> {
+    let (mut leader, mut follower, mut shelf) =
+        (StoredGroups::default(), StoredGroups::default(), MemoryStore::default());
+    load(&mut leader, &shelf);
+    write(&mut leader, &mut shelf, &[known]).expect("it fits");
+    let record = record_of(&load(&mut follower, &shelf), Record::default());
+    for change in missed {
+        write(&mut leader, &mut shelf, std::slice::from_ref(change)).expect("it fits");
+    }
+    let events = load(&mut follower, &shelf);
+    assert_eq!(record_of(&events, record), leader.record());
+    events
+}
+
+fn sentences(events: &[Event]) -> Vec<&str> {
+    let changes = events.iter().flat_map(|event| {
+        let Event::Committed { changes, .. } = event else { panic!("{event:?}") };
+        changes
+    });
+    changes.map(|change| change.what.as_str()).collect()
+}
+
+/// The first sentence goes to the log.
+#[test]
+fn a_new_group_that_has_changed_since_is_reported_as_new() {
+    let learned = Change { what: "it has a replica".to_owned(), ..change("b", 1, 0, None) };
+    let events = events_after(change("a", 0, 0, None), &[change("b", 0, 0, None), learned]);
+    assert_eq!(sentences(&events), ["127.0.0.1:1 is monitored from now on", "it has a replica"]);
+}
+
+#[test]
+fn a_group_that_was_removed_and_registered_again_loses_its_history() {
+    let entry = GroupEntry { epoch: 1, history_next: 2, ..GroupEntry::new(addr(1)) };
+    let known = Change { entry: Some(entry.into()), ..change("a", 0, 1, Some("a-1")) };
+    let gone = Change { entry: None, ..change("a", 1, 0, None) };
+    let events = events_after(known, &[gone, change("a", 0, 0, None)]);
+    assert_eq!(
+        sentences(&events),
+        ["a is no longer monitored", "127.0.0.1:1 is monitored from now on"]
+    );
+}
+
 #[test]
 fn a_state_that_no_changes_lead_to_is_reported_as_a_restored_record() {
     let (mut leader, mut follower, mut shelf) =
