@@ -276,9 +276,10 @@ impl RaftBroker {
     ) -> Option<Event> {
         match self.running() {
             Some(running) => running.proposer.propose(id, token, changes),
-            None => {
-                Some(Event::NotCommitted { id, why: "this node is not a member yet".to_owned() })
-            }
+            None => Some(Event::NotCommitted {
+                id,
+                why: "this node is starting or stopping".to_owned(),
+            }),
         }
     }
 
