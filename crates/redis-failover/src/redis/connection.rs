@@ -134,8 +134,10 @@ impl ServerConnection {
 
     async fn write(&mut self, text: &[u8]) -> Result<(), Broken> {
         let out = &*encrypted(&mut self.tls, text);
-        // Usually the socket accepts everything at once, and no timer is needed.
-        let taken = self.try_write(out).map_err(|_| self.end())?;
+        // Nothing may wait between the check of the lease and the write of a command. The runtime would: it takes a socket for
+        // full until it has polled it, which it has not done for one that was lent a moment ago.
+        let sent = rustix::net::send(&self.stream, out, SendFlags::NOSIGNAL);
+        let taken = bytes_taken(sent.map_err(io::Error::from)).map_err(|_| self.end())?;
         let Some(rest) = out.get(taken..).filter(|rest| !rest.is_empty()) else { return Ok(()) };
         match tokio::time::timeout(WRITE_TIMEOUT, self.write_all(rest)).await {
             Ok(Ok(())) => Ok(()),
@@ -148,18 +150,10 @@ impl ServerConnection {
         Broken::Ended
     }
 
-    /// Writes as much as the socket accepts at once.
-    fn try_write(&self, out: &[u8]) -> io::Result<usize> {
-        match self.stream.try_write(out) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
-            taken => taken,
-        }
-    }
-
     async fn write_all(&self, mut out: &[u8]) -> io::Result<()> {
         while !out.is_empty() {
             self.stream.writable().await?;
-            out = &out[self.try_write(out)?..];
+            out = &out[bytes_taken(self.stream.try_write(out))?..];
         }
         Ok(())
     }
@@ -301,6 +295,14 @@ impl LentConnection {
     }
 }
 
+/// The result of a write, for which a full socket is no error.
+fn bytes_taken(written: io::Result<usize>) -> io::Result<usize> {
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
+        taken => taken,
+    }
+}
+
 /// Encrypts the bytes if the connection uses TLS.
 fn encrypted<'a>(tls: &mut Option<TlsSession>, text: &'a [u8]) -> Cow<'a, [u8]> {
     match tls {
@@ -342,17 +344,37 @@ fn broken(error: Option<&io::Error>, tls: &Option<TlsSession>) -> Broken {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use socket2::{SockFilter, SockRef};
+    use tokio::io::AsyncReadExt as _;
 
     use super::*;
 
-    #[tokio::test]
-    async fn the_wait_for_a_slow_reply_ends_only_if_the_host_is_gone() {
+    /// A connection, and its other end.
+    async fn connected() -> (ServerConnection, TcpStream) {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = listener.local_addr().expect("an address");
         let stream = TcpStream::connect(addr).await.expect("a connection");
         let (server, _) = listener.accept().await.expect("its other end");
-        let mut connection = ServerConnection::new(stream, addr);
+        (ServerConnection::new(stream, addr), server)
+    }
+
+    /// A node that is paused while it waits would send the command when another node leads.
+    #[tokio::test]
+    async fn a_command_is_written_without_a_wait_on_a_connection_that_was_lent() {
+        let (connection, mut server) = connected().await;
+        let lent = connection.lend().expect("it is open");
+        let mut connection = lent.give_back().expect("it is open");
+        let ping = [vec![Bytes::from_static(b"PING")]];
+        assert!(matches!(connection.command(&ping).now_or_never(), Some(Ok(()))));
+        let mut received = [0; 14];
+        server.read_exact(&mut received).await.expect("the command");
+        assert_eq!(&received, b"*1\r\n$4\r\nPING\r\n");
+    }
+
+    #[tokio::test]
+    async fn the_wait_for_a_slow_reply_ends_only_if_the_host_is_gone() {
+        let (mut connection, server) = connected().await;
         let mut wait = std::pin::pin!(connection.wait_for_reply_start());
         assert!(tokio::time::timeout(USER_TIMEOUT + KEEPALIVE * 2, &mut wait).await.is_err());
 
