@@ -311,6 +311,11 @@ impl SwitchoverState {
                 self.pause.note_released();
                 plan.note_step("write_resumed", addr, None);
             }
+            // The replicas wait too, or the change could be closed before the next attempt.
+            (Unpause, NotSent(why)) if plan.see.record.promoted().is_some() => {
+                self.pause.note_unreleased();
+                plan.block_after_unsent(why);
+            }
             (Restore | Unpause, _) => {
                 if let (Restore, Refused(why) | Unknown(why), 0) = (step, result, self.failures) {
                     let sentence = format!(

@@ -169,6 +169,21 @@ fn a_command_that_was_not_sent_is_retried_without_a_busy_loop() {
     }
 }
 
+/// A replica whose writes are paused applies nothing, and needs a full copy if it loses its link meanwhile.
+#[test]
+fn the_pause_is_ended_although_the_lease_had_run_out_right_after_the_promotion() {
+    let mut desk = Desk::new();
+    desk.manners.extend(["unpause", "follow"].map(|word| ((word, MASTER), Manner::Keep)));
+    desk.switch_over(None, false);
+    desk.pass(100);
+    assert!(desk.told.contains(&("unpause", MASTER)), "{:?}", desk.told);
+    desk.manners.clear();
+    desk.told.clear();
+    desk.pass(500);
+    assert_eq!(desk.told, [("unpause", MASTER), ("follow", MASTER), ("follow", OTHER)]);
+    assert_eq!(desk.replaced().outcome, Some(Outcome::Done));
+}
+
 #[test]
 fn an_old_master_that_refuses_to_be_restored_is_retried_with_backoff_until_the_group_halts() {
     let mut desk = Desk::new();

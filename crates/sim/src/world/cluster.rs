@@ -301,7 +301,7 @@ fn with_newest_entries(proposals: &[ModelProposal]) -> Vec<ModelProposal> {
     for change in proposals.iter_mut().flat_map(|proposal| &mut proposal.changes).rev() {
         match &mut change.entry {
             Some(entry) => {
-                *entry = newest.entry(change.group.clone()).or_insert(entry.clone()).clone()
+                *entry = newest.entry(change.group.clone()).or_insert(entry.clone()).clone();
             }
             None => drop(newest.remove(&change.group)),
         }

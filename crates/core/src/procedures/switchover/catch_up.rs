@@ -31,6 +31,10 @@ impl WritePause {
     pub(super) fn note_released(&mut self) {
         self.is_released = true;
     }
+
+    pub(super) fn note_unreleased(&mut self) {
+        self.is_released = false;
+    }
 }
 
 impl SwitchoverState {
@@ -123,7 +127,7 @@ impl SwitchoverState {
         }
     }
 
-    /// Ends the pause, without retries: the pause expires by itself, and clients are redirected anyway.
+    /// Ends the pause. A command that was sent is not repeated: the pause expires by itself, and clients are redirected anyway.
     pub(super) fn release(&mut self, plan: &mut Plan<'_>, old: &Addr) {
         // A pause that does not expire keeps the old master from acting as a second master. It ends when the old master
         // follows.
