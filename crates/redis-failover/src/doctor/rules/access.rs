@@ -19,6 +19,11 @@ use crate::redis::{InterviewError, Version};
 /// The error code with which a server in protected mode rejects clients.
 const DENIED: &str = "DENIED";
 
+/// The default of `repl-timeout`, for a master that does not show its own.
+const REPL_TIMEOUT_SECS: u64 = 60;
+/// A master checks that time-out once a second and in whole seconds, and the node may have lost the replica a little earlier.
+const REPL_TIMEOUT_MARGIN_SECS: u64 = 5;
+
 /// Whether the master says that a replica is attached under this address.
 fn is_attached(case: &Case<'_>, addr: &Addr) -> bool {
     let facts = case.master().and_then(|master| master.facts.as_ref());
@@ -28,18 +33,31 @@ fn is_attached(case: &Case<'_>, addr: &Addr) -> bool {
     }
 }
 
+/// Whether the server has answered this node so recently that its master would still list it if its host were lost.
+fn has_just_left(case: &Case<'_>, addr: &Addr) -> bool {
+    let timeout = case.master().and_then(|master| master.number(Parameter::ReplTimeout));
+    let listed_secs = timeout.unwrap_or(REPL_TIMEOUT_SECS).saturating_add(REPL_TIMEOUT_MARGIN_SECS);
+    let instance =
+        case.group.instances.iter().find(|one| one.addr == *addr && one.role != "unknown");
+    instance.and_then(|one| one.views.first()).is_some_and(|here| here.age_ms / 1000 < listed_secs)
+}
+
 /// Whether the server answers the probes of this node.
 fn is_up(case: &Case<'_>, addr: &Addr) -> bool {
     let mut instances = case.group.instances.iter();
     instances.any(|one| one.addr == *addr && one.state == State::Up && one.how == How::Replied)
 }
 
-/// Whether the error means that the address is unreachable.
-fn is_unreachable(why: &InterviewError) -> bool {
-    match why {
-        InterviewError::Refused | InterviewError::Unreachable(_) => true,
-        InterviewError::Rejected(_) | InterviewError::Broken(_) | InterviewError::Local(_) => false,
-    }
+/// Whether the error shows that a working replica cannot be reached at the address that its master lists.
+fn is_wrongly_listed(case: &Case<'_>, addr: &Addr, why: &InterviewError) -> bool {
+    is_attached(case, addr)
+        && match why {
+            InterviewError::Refused => true,
+            InterviewError::Unreachable(_) => !has_just_left(case, addr),
+            InterviewError::Rejected(_) | InterviewError::Broken(_) | InterviewError::Local(_) => {
+                false
+            }
+        }
 }
 
 /// Nodes and clients connect to a replica at the address that it announces to its master.
@@ -48,7 +66,7 @@ pub(super) fn announced_address(case: &Case<'_>) -> Vec<Finding> {
     for examined in case.examined {
         let Err(why) = &examined.result else { continue };
         let addr = &examined.addr;
-        if !is_unreachable(why) || !is_attached(case, addr) || is_up(case, addr) {
+        if !is_wrongly_listed(case, addr, why) || is_up(case, addr) {
             continue;
         }
         let announcer = case.answered().find(|(_, told)| {
@@ -115,7 +133,7 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
             findings.push(no_new_connections(addr, why));
             continue;
         }
-        if denied || (is_unreachable(why) && is_attached(case, addr)) {
+        if denied || is_wrongly_listed(case, addr, why) {
             continue;
         }
         let is_master = case.is_master(addr);

@@ -8,7 +8,7 @@ use failover_core::node::{GroupName, NodeId};
 use failover_core::policy::{AcrossLocations, Policy};
 use failover_core::time::Time;
 use failover_core::view::{
-    DiagnosisView, FencingView, GroupView, How, InstanceView, State, StatusView,
+    DiagnosisView, FencingView, GroupView, How, InstanceView, NodeView, State, StatusView,
 };
 use secrecy::SecretString;
 
@@ -564,6 +564,26 @@ fn an_instance_that_does_not_answer_is_reported_by_cause_and_role() {
     ward.examined[0].result = Err(InterviewError::Refused);
     ward.group.instances[0].state = State::Down;
     ward.assert_only(Code::NoAnswer, FindingSeverity::Error, Some("10.0.0.1:1"));
+}
+
+#[test]
+fn a_replica_whose_host_is_lost_is_not_said_to_announce_a_wrong_address() {
+    let lost = |role, age_ms| {
+        let mut ward = TestGroup::healthy();
+        ward.set(0, Parameter::ReplTimeout, "20");
+        ward.examined[2].result = Err(InterviewError::Unreachable("no answer".to_owned()));
+        let (state, how) = (State::Down, How::Silent);
+        let views = vec![NodeView { node: NodeId::new("10.1.0.1:9"), state, how, age_ms }];
+        let replica = &mut ward.group.instances[2];
+        (replica.role, replica.state, replica.how, replica.views) = (role, state, how, views);
+        ward
+    };
+    let at = Some("10.0.0.3:1");
+    lost("replica", 21_000).assert_only(Code::NoAnswer, FindingSeverity::Warning, at);
+    // The master would have dropped it by now; and an address that never answered was not lost.
+    for ward in [lost("replica", 30_000), lost("unknown", 3_000)] {
+        ward.assert_only(Code::AnnouncedAddressUnreachable, FindingSeverity::Error, at);
+    }
 }
 
 #[test]
