@@ -143,9 +143,10 @@ pub(super) fn of_master(
         )
     } else if let Some(saga) = see.record.promoted() {
         let ms = duration_ms(&saga.history);
+        let start = if saga.history.kind == Kind::Failover { "first sign" } else { "request" };
         format!(
-            "{new} is the master since epoch {epoch}, verified and recorded; it was promoted {ms:.1} ms after the first sign, \
-             in place of {old}"
+            "{new} is the master since epoch {epoch}, verified and recorded; it was promoted {ms:.1} ms after the {start}, in \
+             place of {old}"
         )
     } else if epoch != before.epoch || before.promotion().is_some_and(|saga| saga.target == *new) {
         // This node was too far behind to hear of it when it happened. It may know the decision, and so the epoch.

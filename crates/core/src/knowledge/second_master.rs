@@ -163,7 +163,7 @@ impl SecondMaster {
         let seen = ms(self.seen_at);
         let span = match (self.onset, self.earliest) {
             (Onset::Started, Some(at)) => {
-                format!("it accepted writes for {seen:.1} ms, and for {:.1} ms at most", ms(at))
+                format!("it accepted writes for at least {seen:.1} ms and at most {:.1} ms", ms(at))
             }
             (Onset::Silent, Some(at)) => format!(
                 "it accepted writes for {seen:.1} ms, and perhaps in the {:.0} ms in which this node did not hear it",

@@ -50,6 +50,8 @@ fn a_next_leader_that_comes_late_undoes_an_interrupted_switchover() {
         desk.succeed();
         desk.pass(100);
         desk.assert_undone();
+        let reason = &desk.newest().reason;
+        assert!(reason.ends_with("time ran out before 127.0.0.1:1 could be demoted"), "{reason}");
     }
 }
 

@@ -138,8 +138,8 @@ fn wrong_process(
         && mark.is_blocked()
     {
         return Some(
-            "a script blocks it, so it cannot be told from the master, and its data were not replaced; restart it if the \
-             script does not end",
+            "it has not answered the script that identifies it, so it cannot be told from the master, and its data were not \
+             replaced; if another script blocks it and does not end, restart it",
         );
     }
     None

@@ -75,8 +75,8 @@ impl ServerConnection {
             ),
             MarkState::Awaited(_) | MarkState::Lost => tracing::warn!(
                 %group,
-                "{addr} did not run the script that identifies it, because another one blocks it; it gets no full copy until \
-                 that ends or the server restarts"
+                "{addr} has not answered the script that identifies it: another script blocks it, or the server or the network \
+                 is slow; it gets no full copy until it answers or restarts"
             ),
             MarkState::Missing | MarkState::Known(_) => {}
         }

@@ -39,8 +39,8 @@ fn replaced(group: &mut Group, daemon: &Daemon) -> String {
 /// history.
 fn told_at_most(entry: &Value) -> Duration {
     let note = entry["steps"][2]["note"].as_str().expect("the window is told");
-    let (before, _) = note.split_once(" ms at most").expect("a restarted one has a bound");
-    let ms = before.rsplit(' ').next().and_then(|ms| ms.parse::<f64>().ok());
+    let (_, bound) = note.split_once("at most ").expect("a restarted one has a bound");
+    let ms = bound.split_once(" ms").and_then(|(ms, _)| ms.parse::<f64>().ok());
     Duration::from_secs_f64(ms.expect("a number") / 1000.0)
 }
 

@@ -94,7 +94,12 @@ impl SwitchoverState {
             return Err(format!("{old} is not a master any more"));
         }
         if see.now + see.policy.command_timeout >= self.deadline {
-            return Err(format!("{target} did not catch up in time"));
+            // The time may have gone into a commit or a change of leader.
+            let is_behind = self.pause.offset.is_some() && !self.pause.is_caught_up;
+            return Err(match is_behind {
+                true => format!("{target} did not catch up in time"),
+                false => format!("the time ran out before {old} could be demoted"),
+            });
         }
         let candidate = read(target)?;
         if candidate.run_id.as_ref() != see.record.target_process() {

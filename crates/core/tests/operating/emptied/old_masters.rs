@@ -124,8 +124,8 @@ fn an_old_master_is_demoted_as_soon_as_it_has_loaded_its_data() {
         }
         desk.pass(100);
         let [demotion] = desk.of_kind(Kind::Demotion)[..] else { panic!("one demotion") };
-        let (_, at_most) = demotion.reason.split_once("and for ").expect("how long it was one");
-        let (ms, _) = at_most.split_once(" ms at most").expect("in milliseconds");
+        let (_, at_most) = demotion.reason.split_once("at most ").expect("how long it was one");
+        let (ms, _) = at_most.split_once(" ms").expect("in milliseconds");
         let ms: f64 = ms.parse().expect("a number");
         assert!(ms < 60.0, "while it reads its data it takes no writes: {}", demotion.reason);
     }

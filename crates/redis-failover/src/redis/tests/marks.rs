@@ -45,7 +45,10 @@ async fn result_of(driver: &mut LendingLoop, command: Command) -> CommandResult 
 async fn assert_refuses_copy(driver: &mut LendingLoop, server: &Server) {
     let master = server.addr().parse().expect("an address");
     let copy = Command::Follow { master, master_run_id: None, keep: Keep::Nothing };
-    assert_refused(&result_of(driver, copy).await, "a script blocks it");
+    assert_refused(
+        &result_of(driver, copy).await,
+        "has not answered the script that identifies it",
+    );
 }
 
 async fn assert_marked_after_script(driver: &mut LendingLoop, server: &Server) {

@@ -170,7 +170,7 @@ fn a_replica_that_runs_an_endless_script_is_monitored_without_a_mark() {
     block_scripts(&group.replicas[0]);
 
     let daemon = guard(&group, &[]);
-    let warning = format!("{replica} did not run the script");
+    let warning = format!("{replica} has not answered the script");
     wait_until("the warning is logged", PATIENCE, || daemon.log().contains(&warning).then_some(()));
     group.master.kill9();
     daemon.wait_for_master(&replica, PATIENCE);
