@@ -7,7 +7,7 @@ use super::{Context, Group, notices};
 use crate::action::Action;
 use crate::node::NodeId;
 use crate::plan::proposals::Uncommitted;
-use crate::record::{GroupEntry, HistoryEntry, Revision, Status};
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Revision, Status};
 use crate::time::Time;
 
 impl Group {
@@ -52,6 +52,11 @@ impl Group {
         // During a rush the regular probe is soon enough, because the leader read the role at the promotion.
         if entry.master != before.master && !ctx.rushes {
             self.knowledge.watches.ask(&entry.master, ctx.now, ctx.now);
+        }
+        if history.is_some_and(|it| it.kind == Kind::Switchover && it.outcome != Outcome::Done) {
+            // This node may have read the master while it was demoted or read-only.
+            self.knowledge.watches.ask(&entry.master, ctx.now, ctx.now);
+            self.knowledge.reign.note_switchover_failed(ctx.now);
         }
         self.orders.proposal.settle();
         if entry.status == Status::Active && before.status != Status::Active {

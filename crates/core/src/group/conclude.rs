@@ -16,6 +16,7 @@ impl Group {
         {
             let (diagnosis, reason) = see.diagnose(self.lead.failover.dissent());
             if let Some(until) = awaits_record_until(&see, diagnosis)
+                .or_else(|| awaits_restored_master_until(&see, diagnosis))
                 .or_else(|| awaits_relapse_until(&see, diagnosis))
             {
                 self.orders.wake_at(until);
@@ -64,12 +65,25 @@ fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
 
 /// A follower may see a new role before the commit that explains it, and waits for that before it reports a problem.
 fn awaits_record_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
-    use Diagnosis::{MasterBecameReplica, ReplicaOfWrongMaster, TwoMasters};
-    if see.ctx.leads() || !matches!(next, TwoMasters | MasterBecameReplica | ReplicaOfWrongMaster) {
-        return None;
-    }
-    let changed_at = see.watches.values().map(Watch::follows_since).max()?;
+    use Diagnosis::{MasterBecameReplica, MasterMisconfigured, ReplicaOfWrongMaster, TwoMasters};
+    let changed_at = match next {
+        _ if see.ctx.leads() => return None,
+        TwoMasters | MasterBecameReplica | ReplicaOfWrongMaster => {
+            see.watches.values().map(Watch::follows_since).max()?
+        }
+        MasterMisconfigured if see.master_facts()?.read_only => see.master()?.standing_since(),
+        _ => return None,
+    };
     Some(changed_at + see.policy.testimony_age_max).filter(|until| see.now < *until)
+}
+
+/// After a switchover was undone, the last answer of the master may be from the time when it was demoted or read-only.
+fn awaits_restored_master_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
+    let undone_at = see.reign.switchover_failed_at()?;
+    let is_outdated =
+        matches!(next, Diagnosis::MasterBecameReplica | Diagnosis::MasterMisconfigured)
+            && see.master()?.facts_since(undone_at).is_none();
+    Some(undone_at + see.policy.max_down_time).filter(|until| is_outdated && see.now < *until)
 }
 
 /// A problem that comes and goes is not replaced by a milder diagnosis in its short breaks.

@@ -61,6 +61,7 @@ pub(crate) struct Reign {
     isolated_since: Option<Time>,
     /// When the last pause or halt of the group ended.
     resumed_at: Option<Time>,
+    switchover_failed_at: Option<Time>,
 }
 
 impl Reign {
@@ -74,6 +75,7 @@ impl Reign {
             loss_recorded_until: None,
             isolated_since: None,
             resumed_at: None,
+            switchover_failed_at: None,
         }
     }
 
@@ -82,6 +84,7 @@ impl Reign {
         self.since = now;
         self.wait_ends_at = None;
         self.isolated_since = None;
+        self.switchover_failed_at = None;
     }
 
     /// The record names another process as the master, so the leader has settled the restarts so far.
@@ -145,6 +148,15 @@ impl Reign {
     /// When the last pause or halt of the group ended, if this node saw that.
     pub(super) fn resumed_at(&self) -> Option<Time> {
         self.resumed_at
+    }
+
+    pub(crate) fn note_switchover_failed(&mut self, now: Time) {
+        self.switchover_failed_at = Some(now);
+    }
+
+    /// When this node last learned that a switchover has ended without replacing it.
+    pub(crate) fn switchover_failed_at(&self) -> Option<Time> {
+        self.switchover_failed_at
     }
 
     pub(crate) fn note_loss_recorded(&mut self, until: Time) {

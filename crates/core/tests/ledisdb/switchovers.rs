@@ -40,6 +40,33 @@ fn a_switchover_that_is_given_up_lets_writes_go_on() {
     assert_eq!(desk.of_kind(Kind::Switchover)[0].outcome, Outcome::Undone);
 }
 
+/// More often than changes by hand are undone.
+#[test]
+fn a_master_that_was_away_when_its_switchover_was_undone_takes_writes_as_soon_as_it_is_back() {
+    let mut desk = Desk::new();
+    for round in 0..5 {
+        desk.server(1).offset += 50;
+        switch_over(&mut desk, 3);
+        desk.pass(10);
+        // Without its replicas, no failover follows.
+        desk.servers.values_mut().for_each(|server| server.mood = Mood::Unreachable);
+        desk.pass(20_000);
+        assert_eq!(desk.of_kind(Kind::Switchover).len(), round + 1);
+        assert!(desk.server(1).read_only);
+        let offset = desk.server(1).offset;
+        for server in desk.servers.values_mut() {
+            (server.mood, server.offset) = (Mood::Serves, offset);
+        }
+        desk.pass(1_000);
+        assert!(!desk.server(1).read_only, "round {round}: {:?}", desk.view().diagnosis);
+        assert_eq!(desk.master(), 1);
+    }
+    desk.pass(10_000);
+    desk.server(1).read_only = true;
+    desk.pass(9_000);
+    assert!(desk.server(1).read_only, "a later change is one by hand, and stays for a while");
+}
+
 #[test]
 fn an_old_master_that_restarts_empty_before_it_follows_gets_a_full_copy() {
     let mut desk = Desk::new();

@@ -13,7 +13,7 @@ pub(crate) use failover_core::fleet::{Fleet, Policies};
 pub(crate) use failover_core::instance::{Facts, Flavor, Link, Memory, ReplicationId, Role};
 pub(crate) use failover_core::node::{GroupName, Leadership, NodeId, Token};
 pub(crate) use failover_core::notice::What;
-pub(crate) use failover_core::record::{HistoryEntry, Kind, Outcome, Phase};
+pub(crate) use failover_core::record::{Change, HistoryEntry, Kind, Outcome, Phase};
 pub(crate) use failover_core::time::Time;
 pub(crate) use failover_core::view::{GroupView, How, StatusView};
 
@@ -45,6 +45,7 @@ pub(crate) struct Server {
     /// A script blocks it, so it answers without facts.
     pub(crate) is_busy: bool,
     pub(crate) can_pause: bool,
+    pub(crate) is_read_only: bool,
     /// Bytes that it accepts right before its demotion, which then disconnects its replicas.
     pub(crate) last_writes: Option<u64>,
     pub(crate) memory: Option<Memory>,
@@ -76,6 +77,7 @@ pub(crate) struct Desk {
     pub(crate) manners: BTreeMap<(&'static str, u16), Manner>,
     pub(crate) told: Vec<(&'static str, u16)>,
     pub(crate) notices: Vec<What>,
+    pub(crate) commits: Vec<Change>,
     /// The leader dies right after the commit that begins this phase.
     pub(crate) dies_at: Option<Phase>,
     pub(crate) dead: bool,
@@ -120,6 +122,7 @@ impl Desk {
             silent: false,
             is_busy: false,
             can_pause: true,
+            is_read_only: false,
             last_writes: None,
             memory: None,
             is_clustered: false,
@@ -138,6 +141,7 @@ impl Desk {
             manners: BTreeMap::new(),
             told: Vec::new(),
             notices: Vec::new(),
+            commits: Vec::new(),
             dies_at: None,
             dead: false,
             loses: None,
@@ -150,6 +154,7 @@ impl Desk {
         desk.pass(5_000);
         assert_eq!(desk.view().diagnosis.name, "Healthy");
         desk.answers.clear();
+        desk.commits.clear();
         desk
     }
 
@@ -226,7 +231,7 @@ impl Desk {
             can_pause_writes: server.can_pause,
             keys: Some(server.keys),
             fence: None,
-            read_only: false,
+            read_only: server.is_read_only,
             log_is_empty: false,
             memory: server.memory,
             is_clustered: server.is_clustered,
@@ -357,6 +362,7 @@ impl Timers for Desk {
                         continue;
                     }
                     self.dead = phase.is_some() && phase == self.dies_at;
+                    self.commits.extend(changes.clone());
                     self.fleet.handle(self.now, Event::Committed { id: Some(id), changes });
                 }
                 Action::Command { id, addr, command, .. } if !self.dead => {

@@ -374,3 +374,24 @@ fn a_promotion_that_may_still_happen_is_remembered_if_the_proposal_to_undo_it_is
     assert_eq!((desk.loses, abandoned, entry.epoch), (None, Some(1), 2));
     assert_eq!(desk.servers[&MASTER].of, None);
 }
+
+/// More often than changes by hand are undone.
+#[test]
+fn a_master_that_was_demoted_right_before_an_outage_gets_its_role_back_as_soon_as_it_answers() {
+    let mut desk = Desk::new();
+    desk.manners.insert(("promote", REPLICA), Manner::Ignore);
+    for round in 0..5 {
+        desk.switch_over(Some(REPLICA), false);
+        desk.servers.values_mut().for_each(|server| server.silent = true);
+        desk.pass(20_000);
+        assert_eq!(
+            (desk.newest().kind, desk.newest().outcome),
+            (Kind::Switchover, Outcome::Failed)
+        );
+        assert_eq!(desk.servers[&MASTER].of, Some(REPLICA));
+        desk.servers.values_mut().for_each(|server| server.silent = false);
+        desk.pass(2_000);
+        assert_eq!(desk.servers[&MASTER].of, None, "round {round}: {:?}", desk.view().diagnosis);
+        assert_eq!(desk.view().master, addr(MASTER));
+    }
+}

@@ -3,6 +3,7 @@
 mod desk;
 mod failovers;
 mod faults;
+mod followers;
 mod next_leader;
 mod refusals;
 mod steps;

@@ -22,7 +22,13 @@ impl Repair {
         let facts = watch.facts_since(see.reign.since())?;
         let need = match facts.follows() {
             Some(of) => self.judge_deposed(plan, watch, facts, of),
-            // Not because of our switchover, so this is undone like any change by hand.
+            None if facts.read_only && has_missed_undo(see, watch) => Ok(Need {
+                kind: Kind::Repair,
+                why: format!(
+                    "{master} still refuses all writes after a switchover that was given up"
+                ),
+                by_hand: false,
+            }),
             None if facts.read_only => {
                 let why = self.drifts.judge(
                     plan,
@@ -72,9 +78,13 @@ impl Repair {
             ));
         }
         let restarted = see.has_role_by_restart();
-        let what = match restarted {
-            true => format!("{master} restarted as a replica of {of}"),
-            false => format!("{master} was made a replica of {of} by hand"),
+        let is_by_hand = !restarted && !has_missed_undo(see, watch);
+        let what = if is_by_hand {
+            format!("{master} was made a replica of {of} by hand")
+        } else if restarted {
+            format!("{master} restarted as a replica of {of}")
+        } else {
+            format!("{master} is still a replica of {of} after a switchover that was given up")
         };
         // What was read before this leadership may be outdated: another leader may have acted on it.
         let since = watch.standing_since().max(see.term.since());
@@ -93,7 +103,7 @@ impl Repair {
             plan.propose(format!("{master} has lost data"), see.record.draft(), Some(loss));
             return Err(what);
         }
-        if restarted && see.record.instance_called(of).is_some() {
+        if !is_by_hand && see.record.instance_called(of).is_some() {
             // A ring of replicas without a master is never wanted.
             return Ok(Need {
                 kind: Kind::Repair,
@@ -103,16 +113,28 @@ impl Repair {
         }
         // After a restart its configuration file has a name that is unknown here. Repeated restarts do not count as a conflict
         // with an operator.
-        let why = if restarted {
-            self.drifts.tolerate(plan, master, what)?
-        } else {
+        let why = if is_by_hand {
             self.drifts.judge(plan, master, what)?
+        } else {
+            self.drifts.tolerate(plan, master, what)?
         };
         if !plan.read_all_roles(self.drifts.due_at(&see.policy, master)) {
             return Err(format!("{why}; asking every instance for its role"));
         }
-        Ok(Need { kind: Kind::Repair, why, by_hand: !restarted })
+        Ok(Need { kind: Kind::Repair, why, by_hand: is_by_hand })
     }
+}
+
+/// Whether the master has just come back, and was away when a switchover was given up. Then it has missed the commands that let it
+/// accept writes again, and its state is no change by hand.
+fn has_missed_undo(see: &See<'_>, master: &Watch) -> bool {
+    let (Some(failed_at), Some(comeback)) = (see.reign.switchover_failed_at(), master.comeback())
+    else {
+        return false;
+    };
+    comeback.earliest.is_some_and(|lost_at| lost_at <= failed_at)
+        && see.now < comeback.seen_at + see.policy.drift_wait
+        && master.facts_since(failed_at).is_some()
 }
 
 /// Adopts the master that has taken the place of the recorded one, by the readings since `since`. `what` happened to that one.
