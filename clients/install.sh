@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the libraries and builds the programs that use them, in target/clients and clients/node/node_modules.
-# Needs Python, Node.js, Go, a JDK with Maven, and Cargo.
+# Needs Python 3.15, Node.js 26, Go 1.27, Java 25 with Maven 3.10, and Rust 1.100.
 set -euo pipefail
 cd "$(dirname "$0")"
 readonly BUILT=$PWD/../target/clients

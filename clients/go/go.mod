@@ -1,6 +1,6 @@
 module clients
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/redis/go-redis/v9 v9.24.1
@@ -10,5 +10,5 @@ require (
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
-	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )
