@@ -343,7 +343,7 @@ impl Lead {
         plan.seek_lost_data_through_voters();
         if let Some(why) = self.repair.consider_master(plan) {
             self.replicas.look(plan);
-            return Some(why).filter(|_| !plan.is_proposing());
+            return (!plan.is_proposing()).then_some(why);
         }
         if plan.is_proposing() || self.learning.look(plan) {
             return None;

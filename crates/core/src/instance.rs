@@ -194,7 +194,7 @@ impl Facts {
     pub fn link_last_io_secs(&self) -> Option<u64> {
         match self.role {
             Role::Replica { link: Link::Up { last_io_secs }, .. } => {
-                Some(last_io_secs).filter(|_| self.flavor.manners().tells_last_io)
+                self.flavor.manners().tells_last_io.then_some(last_io_secs)
             }
             Role::Replica { .. } | Role::Master { .. } => None,
         }
@@ -271,7 +271,7 @@ impl Facts {
 
     /// The number of writes it holds, for servers that count every write and include the count in a full copy.
     pub fn writes_counted(&self) -> Option<u64> {
-        Some(self.offset).filter(|_| self.flavor.manners().counts_alone && !self.is_syncing())
+        (self.flavor.manners().counts_alone && !self.is_syncing()).then_some(self.offset)
     }
 
     /// Whether the earlier data was replaced, and not merely extended.

@@ -49,7 +49,7 @@ impl MemoryReservation {
         let more = bytes - self.reserved_bytes;
         let take = |left: usize| left.checked_sub(more);
         let has_room =
-            self.budget.bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok();
+            self.budget.bytes_left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok();
         if has_room {
             self.reserved_bytes = bytes;
         }

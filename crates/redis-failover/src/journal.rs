@@ -88,12 +88,12 @@ impl Scribe for Journal {
 
 /// A killed process may have left an incomplete line.
 fn end_last_line(file: &mut File, bytes: u64) -> std::io::Result<()> {
-    let mut last = [b'\n'];
+    let mut last = *b"\n";
     if bytes > 0 {
         file.seek(SeekFrom::Start(bytes - 1))?;
         file.read_exact(&mut last)?;
     }
-    if last == [b'\n'] { Ok(()) } else { file.write_all(b"\n") }
+    if last == *b"\n" { Ok(()) } else { file.write_all(b"\n") }
 }
 
 /// Writes lines as they come. Flushes whenever none is waiting, so that a killed process loses nothing.

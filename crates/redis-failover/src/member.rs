@@ -78,7 +78,7 @@ impl MemberParts {
         let place =
             NodeIdentity::bind(config, specific_http_addr.as_ref(), &context.resolver).await?;
         let is_loopback_fallback = config.raft.addr.is_none() && place.addr.is_loopback();
-        let http = http_addr(config, http, Some(&place.addr).filter(|_| !is_loopback_fallback));
+        let http = http_addr(config, http, (!is_loopback_fallback).then_some(&place.addr));
         let sentinel =
             context.sentinel_port.and_then(|port| sentinel_addr(config, &place.addr, port));
         // The names of nodes must not wait behind those of many dead servers.

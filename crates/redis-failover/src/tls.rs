@@ -38,3 +38,13 @@ pub(crate) struct NearEnds {
     pub(crate) of_server: Option<Time>,
     pub(crate) of_node: Option<Time>,
 }
+
+/// The ciphers of every connection. They are named, so that the default of a host's process is neither needed nor changed.
+#[cfg(feature = "tls")]
+#[expect(
+    deprecated,
+    reason = "with a second provider in the build, rustls has no default for a host"
+)]
+pub(crate) fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
+    rustls::crypto::ring::default_provider().into()
+}

@@ -66,13 +66,15 @@ fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
 /// A follower may see a new role before the commit that explains it, and waits for that before it reports a problem.
 fn awaits_record_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
     use Diagnosis::{MasterBecameReplica, MasterMisconfigured, ReplicaOfWrongMaster, TwoMasters};
-    let changed_at = match next {
-        _ if see.ctx.leads() => return None,
-        TwoMasters | MasterBecameReplica | ReplicaOfWrongMaster => {
-            see.watches.values().map(Watch::follows_since).max()?
-        }
-        MasterMisconfigured if see.master_facts()?.read_only => see.master()?.standing_since(),
-        _ => return None,
+    if see.ctx.leads() {
+        return None;
+    }
+    let changed_at = if matches!(next, TwoMasters | MasterBecameReplica | ReplicaOfWrongMaster) {
+        see.watches.values().map(Watch::follows_since).max()?
+    } else if next == MasterMisconfigured && see.master_facts()?.read_only {
+        see.master()?.standing_since()
+    } else {
+        return None;
     };
     Some(changed_at + see.policy.testimony_age_max).filter(|until| see.now < *until)
 }

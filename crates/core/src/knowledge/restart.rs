@@ -320,7 +320,7 @@ impl See<'_> {
             Some(Restarted::Asking { until }) if now < *until => Some(*until),
             // A master that does not answer will soon count as failing. That is a separate failure with its own timeout.
             Some(Restarted::Asking { until }) => {
-                Some(now + pause).filter(|_| said_at < Some(*until - pause))
+                (said_at < Some(*until - pause)).then_some(now + pause)
             }
             Some(Restarted::Waiting { .. } | Restarted::Held(_) | Restarted::Kept) | None => {
                 Some(now + pause)

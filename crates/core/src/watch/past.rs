@@ -157,7 +157,7 @@ impl Watch {
         } else if lost || !stayed_master {
             self.past.flushed_at = None;
         }
-        let had = Some(before.offset.max(replicated)).filter(|_| lost).max(self.past.lost_writes);
+        let had = lost.then_some(before.offset.max(replicated)).max(self.past.lost_writes);
         let same_role = before.is_master() == facts.is_master();
         let lacks = |had: &u64| facts.is_master() || facts.offset < *had;
         self.past.lost_writes = had.filter(|had| lost || same_role && lacks(had));

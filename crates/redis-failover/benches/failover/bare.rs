@@ -58,7 +58,7 @@ fn ask(poll: &OwnedFd, streams: &[TcpStream], tick: Duration) -> ! {
     let mut buffer = vec![0; 64 << 10];
     let mut events = Vec::with_capacity(1024);
     let mut next = now();
-    for batch in 0.. {
+    for batch in (0..2 * BATCHES).cycle() {
         next += tick;
         for (number, mut stream) in streams.iter().enumerate() {
             let rounds = if number % 2 == 0 { BATCHES } else { 2 * BATCHES };

@@ -151,7 +151,7 @@ async fn client(addr: SocketAddr, (question, connects): (&str, bool)) {
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut answer = vec![0; ANSWER_BYTES_MAX];
     let mut open = None;
-    for round in 0_u64.. {
+    for round in 0..u64::MAX {
         ticks.tick().await;
         let stream = match open.take() {
             Some(stream) if !connects => Ok(stream),

@@ -165,7 +165,7 @@ pub(super) fn row(group: &ShownGroup, now: Time) -> Row {
 /// How long a group has been in its state, if that is known.
 pub(super) fn since(group: &ShownGroup, now: Time) -> String {
     // `Healthy` may be much older than a change of master, and `NoEligibleReplica` than the death of the master.
-    let problem = Some(group.diagnosis.since_at).filter(|_| group.diagnosis.name != "Healthy");
+    let problem = (group.diagnosis.name != "Healthy").then_some(group.diagnosis.since_at);
     let master = group.master_instance();
     let death = master.filter(|master| master.state == "down").map(|master| master.since_at);
     let since = match GroupHealth::of(group) {

@@ -288,8 +288,8 @@ fn items(frame: &Frame) -> &[Frame] {
 
 /// Names and values of an instance.
 fn fields(frame: &Frame) -> BTreeMap<String, String> {
-    let pairs = items(frame).chunks_exact(2);
-    pairs.filter_map(|pair| Some((text(&pair[0])?, text(&pair[1])?))).collect()
+    let (pairs, _) = items(frame).as_chunks();
+    pairs.iter().filter_map(|[name, value]| Some((text(name)?, text(value)?))).collect()
 }
 
 fn addr(fields: &BTreeMap<String, String>) -> Option<Addr> {

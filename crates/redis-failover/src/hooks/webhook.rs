@@ -8,7 +8,7 @@ use std::error::Error;
 
 use bytes::Bytes;
 use failover_core::node::GroupName;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, StatusCode, Uri};
@@ -163,9 +163,7 @@ pub(super) fn connector(tls: bool) -> Result<Connector, String> {
             true => crate::tls::trusted_by_system()?,
             false => rustls::RootCertStore::empty(),
         };
-        // The provider is given here, so that the one of the process is neither needed nor changed.
-        let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
-        let config = rustls::ClientConfig::builder_with_provider(provider)
+        let config = rustls::ClientConfig::builder_with_provider(crate::tls::provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| format!("TLS cannot be set up: {error}"))?
             .with_root_certificates(roots)

@@ -235,7 +235,7 @@ impl CommandExchange<'_> {
         }
         let mut facts = self.facts(command_set, &replies[settings + 1..], asked_at)?;
         if let Some(before) = before {
-            facts.second_offset = Some(before.offset).filter(|_| !before.is_master());
+            facts.second_offset = (!before.is_master()).then_some(before.offset);
         }
         fault::point("after-promote-verify").await.map_err(Broken::Garbage)?;
         Ok(Ok((facts, warnings)))

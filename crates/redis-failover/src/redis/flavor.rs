@@ -291,7 +291,7 @@ pub(crate) fn min_replicas(pairs: &[Frame]) -> Option<MinReplicas> {
     let text =
         |frame: &Frame| frame.text().and_then(|text| str::from_utf8(text).ok().map(str::to_owned));
     let value = |ending: &str| {
-        let pair = pairs.chunks_exact(2).find(|pair| {
+        let pair = pairs.as_chunks::<2>().0.iter().find(|pair| {
             text(&pair[0]).is_some_and(|name| {
                 ["min-replicas-", "min-slaves-"]
                     .iter()

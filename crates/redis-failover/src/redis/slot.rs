@@ -71,7 +71,7 @@ impl Slot {
         let mut shared = lock(&self.0);
         let fresh = fresh || shared.probe.is_some_and(|(_, fresh)| fresh);
         shared.probe = Some((seq, fresh));
-        shared.counted = Some(backlog).filter(|_| !shared.is_busy);
+        shared.counted = (!shared.is_busy).then_some(backlog);
         shared.wake();
     }
 

@@ -198,6 +198,19 @@ mod tests {
         }
     }
 
+    #[test]
+    fn every_alert_for_a_missing_certificate_names_its_settings() {
+        use rustls::AlertDescription::{BadCertificate, CertificateRequired, HandshakeFailure};
+        let names_settings = |alert, is_anonymous| {
+            let why = SERVERS.explain(&rustls::Error::AlertReceived(alert), "db", is_anonymous);
+            why.contains("set redis_cert_file and redis_key_file")
+        };
+        for alert in [CertificateRequired, BadCertificate, HandshakeFailure] {
+            assert!(names_settings(alert, true), "{alert:?}");
+        }
+        assert!(!names_settings(HandshakeFailure, false), "they are set already");
+    }
+
     #[tokio::test]
     async fn bytes_after_the_end_of_a_session_are_ignored() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -205,7 +218,9 @@ mod tests {
         let ca_file = written(dir.path(), "ca", &own.cert.pem());
         let tls = Tls::new(&TlsConfig { ca_file, ..TlsConfig::default() }).expect("a certificate");
         let mut session = tls.begin("db").expect("a name");
-        let config = rustls::ServerConfig::builder()
+        let config = rustls::ServerConfig::builder_with_provider(crate::tls::provider())
+            .with_safe_default_protocol_versions()
+            .expect("the versions are known")
             .with_no_client_auth()
             .with_single_cert(vec![own.cert.der().clone()], own.signing_key.into())
             .expect("they fit together");

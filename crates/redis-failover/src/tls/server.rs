@@ -133,7 +133,7 @@ impl Source for Files {
             let key = clients.map_or(cert.key, |file| file.key);
             FileFault::new(key, format!("TLS cannot be set up: {error}"))
         };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = super::provider();
         let config = |is_optional: bool| {
             let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
                 .with_safe_default_protocol_versions()

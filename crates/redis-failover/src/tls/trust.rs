@@ -103,8 +103,7 @@ impl Source for Trust {
         let unusable = |error: &dyn std::fmt::Display| {
             FileFault::new(words.tls, format!("TLS cannot be set up: {error}"))
         };
-        // The provider is given here, so that the one of the process is neither needed nor changed.
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = super::provider();
         let verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
                 .build()
@@ -159,6 +158,12 @@ impl SettingNames {
             Error::AlertReceived(AlertDescription::BadCertificate) if is_anonymous => {
                 self.if_anonymous()
             }
+            // Some releases of Java use this alert, which also means that no cipher is common to both sides.
+            Error::AlertReceived(AlertDescription::HandshakeFailure) if is_anonymous => format!(
+                "it ended the TLS handshake (HandshakeFailure): if it requires a client \
+                 certificate, set {} and {}; otherwise check its TLS versions and ciphers",
+                self.cert_file, self.key_file
+            ),
             Error::AlertReceived(
                 alert @ (AlertDescription::BadCertificate
                 | AlertDescription::CertificateExpired

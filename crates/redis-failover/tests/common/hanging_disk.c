@@ -6,7 +6,7 @@
 
 int fdatasync(int fd) {
     const char *path = getenv("DISK_HANGS_WHILE");
-    while (path != NULL && access(path, F_OK) == 0) {
+    while (path != nullptr && access(path, F_OK) == 0) {
         usleep(5000);
     }
     return syscall(SYS_fdatasync, fd);

@@ -20,13 +20,18 @@ pub struct Secure {
 
 pub type Stream = StreamOwned<ClientConnection, TcpStream>;
 
+/// The ciphers of the clients and servers that tests play.
+#[expect(deprecated, reason = "the only provider in the build")]
+pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    rustls::crypto::ring::default_provider().into()
+}
+
 impl Secure {
     /// `ca` signs the server's certificate. `own` is the client's certificate and key.
     pub fn new(addr: SocketAddr, ca: &Path, own: Option<&(PathBuf, PathBuf)>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(ca).expect("a certificate")).expect("an authority");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider)
+        let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the versions are known")
             .with_root_certificates(roots);

@@ -35,7 +35,10 @@ fn guard(group: &Group) -> (Cluster, Disks) {
         .expect("a file")
         .into_temp_path();
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/common/hanging_disk.c");
-    let built = Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status();
+    let built = Command::new("cc")
+        .args(["-std=gnu23", "-shared", "-fPIC", source, "-o"])
+        .arg(&library)
+        .status();
     assert!(built.expect("Rust links with it").success());
     let mut cluster = Cluster::plan(3);
     for node in 0..3 {

@@ -335,7 +335,7 @@ fn a_webhook_gets_its_chosen_events_signed_and_retried_until_accepted() {
 
 /// As the receiver would check it.
 fn signed(secret: &str, body: &str) -> String {
-    use hmac::Mac as _;
+    use hmac::{KeyInit as _, Mac as _};
     let mut mac =
         hmac::Hmac::<sha2::Sha256>::new_from_slice(secret.as_bytes()).expect("any length");
     mac.update(body.as_bytes());
@@ -395,8 +395,7 @@ fn a_webhook_over_tls_is_called_only_when_its_certificate_is_trusted() {
     let signed =
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
     let key = rustls::pki_types::PrivateKeyDer::try_from(signed.signing_key.serialize_der());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let server = rustls::ServerConfig::builder_with_provider(provider)
+    let server = rustls::ServerConfig::builder_with_provider(common::secure::provider())
         .with_safe_default_protocol_versions()
         .and_then(|builder| {
             builder

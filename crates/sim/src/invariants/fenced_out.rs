@@ -101,7 +101,7 @@ impl FencedOut {
         let forgot = is.life() != life && !is.settings().rewrites;
         // If any server follows this one, its writes are replicated.
         if followed || forgot || truth.changed_by_hand[server] {
-            self.replaced[server] = Some((truth.now, life)).filter(|_| followed);
+            self.replaced[server] = followed.then_some((truth.now, life));
             return Ok(());
         }
         let since = truth.now.since(since);

@@ -111,9 +111,9 @@ impl OneMaster {
                 continue;
             }
             let since = match server.role() {
-                ModelRole::Master => Some(server.state_since()).filter(|_| index == recorded),
+                ModelRole::Master => (index == recorded).then_some(server.state_since()),
                 ModelRole::Replica(of) => {
-                    Some(server.linked_at()).filter(|_| of == recorded && server.is_link_up())
+                    (of == recorded && server.is_link_up()).then_some(server.linked_at())
                 }
             };
             let read = truth.reachability.reached_by_all_for(index, truth.now).unwrap_or_default();

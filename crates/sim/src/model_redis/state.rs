@@ -139,7 +139,7 @@ impl Server {
         }
         match self.role {
             ModelRole::Master => self.replid2,
-            ModelRole::Replica(_) => Some((self.replid, self.offset)).filter(|_| !self.synced),
+            ModelRole::Replica(_) => (!self.synced).then_some((self.replid, self.offset)),
         }
     }
 
@@ -150,7 +150,7 @@ impl Server {
 
     /// When the process started without data, if it did.
     pub fn started_empty_at(&self) -> Option<Time> {
-        Some(self.began.1).filter(|_| self.began.0 == Disk::Nothing)
+        (self.began.0 == Disk::Nothing).then_some(self.began.1)
     }
 
     /// A lower bound for the number of writes that the server had at its last probe before its

@@ -143,8 +143,8 @@ impl World {
         remedies.extend(self.ailment_recoveries());
         remedies.extend(self.name_recovery());
         remedies.extend(self.outdated_hosts().map(Fault::RefreshNames));
-        for index in 0..SERVERS {
-            match self.servers[index].running() {
+        for (index, server) in self.servers.iter().enumerate() {
+            match server.running() {
                 ProcessState::Up => {}
                 ProcessState::Hung => remedies.push(Fault::Wake(index)),
                 ProcessState::Dead => remedies.push(Fault::Return(index)),

@@ -558,7 +558,7 @@ fn writes_after_a_replica_was_read_do_not_count_as_its_lag() {
         case.watches.note_lag(&addr(1), &addr(2));
         // Its master has taken writes since.
         case.hear(1, Facts { offset: 5_000, ..master(at(9)) });
-        assert_eq!(case.chosen(), Some(2).filter(|_| lag.is_none()));
+        assert_eq!(case.chosen(), lag.is_none().then_some(2));
         assert!(case.refusal(2).contains(lag.unwrap_or_default()), "{}", case.refusal(2));
     }
 }

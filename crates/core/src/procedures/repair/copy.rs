@@ -92,7 +92,7 @@ impl Repair {
         // Where histories are compared, it may be the instance that was repaired last.
         let copies_since = |other: &Addr, watch: &Watch| match &self.last_repaired {
             Some((last, at)) if last == other && see.manners().finds_common => {
-                Some(*at).filter(|_| !watch.facts().is_some_and(Facts::link_up))
+                (!watch.facts().is_some_and(Facts::link_up)).then_some(*at)
             }
             Some(_) | None => {
                 (see.copy_state(other) == Some(FullCopy::Told)).then(|| plan.told_to_copy_at(other))

@@ -290,8 +290,8 @@ fn instances_on_one_host_are_reported_unless_it_is_loopback() {
     assert_eq!(of(&["127.0.0.1:1", "127.0.0.1:2"]), None);
     assert_eq!(of(&["localhost:1", "localhost:2"]), None);
     let mut ward = TestGroup::healthy();
-    for number in 0..3 {
-        ward.group.instances[number].addr = addr(&format!("10.0.0.1:{}", number + 1));
+    for (number, instance) in ward.group.instances.iter_mut().enumerate() {
+        instance.addr = addr(&format!("10.0.0.1:{}", number + 1));
     }
     let codes = ward.codes();
     assert!(

@@ -1,5 +1,7 @@
 //! Sends messages of Raft to one member.
 
+#![expect(clippy::result_large_err, reason = "the traits of openraft prescribe these errors")]
+
 use std::time::Duration;
 
 use failover_core::addr::Addr;
