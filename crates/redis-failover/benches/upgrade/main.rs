@@ -1,5 +1,6 @@
 //! `make upgrade-test`: three nodes of an earlier release are replaced one by one by this one, and back, while clients write.
-//! After each step the master is killed, and the current leader replaces it.
+//! After each step the master is killed, and the current leader replaces it. The first node of each release gets its record
+//! as a snapshot from a leader of the other one.
 //!
 //! `REDIS_FAILOVER_OLD` is the program of the earlier release.
 
@@ -10,10 +11,17 @@ mod common;
 
 use std::path::{Path, PathBuf};
 
+use memchr::memmem;
+use serde_json::json;
+
 use common::together::{start_guard, wait_until_settled};
 use common::{Cluster, Daemon, Group, PATIENCE, Server, ServerKind, Writer, wait_until};
 
 const NODES: usize = 3;
+/// After this number of decisions, no leader has the one before them in its log any more.
+const FORGOTTEN_AFTER: usize = 1300;
+/// A part of the line that a node logs about another one.
+const CANNOT_ENCRYPT: &str = "cannot encrypt";
 
 struct Upgrade {
     cluster: Cluster,
@@ -22,6 +30,8 @@ struct Upgrade {
     master: String,
     writer: Writer,
     failovers: usize,
+    old_keeps_settings: bool,
+    old_encrypts: bool,
 }
 
 fn main() {
@@ -35,7 +45,21 @@ fn main() {
     let secret = format!("-cluster_secret_file={}", secret.display());
     let cluster = start_guard(Cluster::plan(NODES).with_binary(&old), &group, &[&secret]);
     let (writer, master) = (Writer::start(&group), name.clone());
-    let mut upgrade = Upgrade { cluster, group, name, master, writer, failovers: 0 };
+    let old_keeps_settings =
+        cluster.node(0).get(&format!("/v1/groups/{name}/settings")).status == 200;
+    // No route tells that, but only a release that encrypts has this message.
+    let program = std::fs::read(&old).expect("it was started");
+    let old_encrypts = memmem::find(&program, CANNOT_ENCRYPT.as_bytes()).is_some();
+    let mut upgrade = Upgrade {
+        cluster,
+        group,
+        name,
+        master,
+        writer,
+        failovers: 0,
+        old_keeps_settings,
+        old_encrypts,
+    };
     println!("{NODES} nodes of the earlier release");
     upgrade.fail_over();
     for (binary, release) in [(Daemon::binary(), "this release"), (old, "the earlier release")] {
@@ -52,24 +76,52 @@ impl Upgrade {
         let followers = (0..NODES).filter(|node| *node != leader);
         for (count, node) in followers.chain([leader]).enumerate() {
             assert_eq!(self.cluster.stop(node).code(), Some(0));
-            self.cluster.start(node);
+            if count == 0 {
+                self.start_far_behind(node);
+            } else {
+                self.cluster.start(node);
+            }
             self.wait_until_joined(node);
             println!("{} of {NODES} nodes are of {release}", count + 1);
             if binary == Daemon::binary() {
-                self.tune(node, count + 1 == NODES);
+                self.tune(node, self.old_keeps_settings || count + 1 == NODES);
             }
             self.fail_over();
             if binary == Daemon::binary() {
-                self.check_encryption(node, count + 1 == NODES);
+                self.check_encryption(node, self.old_encrypts || count + 1 == NODES);
             }
         }
     }
 
-    /// A node of this release logs the other nodes that cannot encrypt. The last upgraded node
-    /// finds none.
-    fn check_encryption(&self, node: usize, is_last: bool) {
-        let names_one = || self.cluster.log(node).contains("cannot encrypt").then_some(());
-        if is_last {
+    /// Starts a node after it has missed so many decisions that it needs a snapshot.
+    fn start_far_behind(&mut self, node: usize) {
+        let path = format!("/v1/groups/{}", self.name);
+        let reason = |number: usize| format!("pause {number} after {} failovers", self.failovers);
+        let (first, last) = (reason(0), reason(FORGOTTEN_AFTER));
+        let post = |cluster: &Cluster, node: usize, action: &str, body: &str| {
+            wait_until(action, PATIENCE, || {
+                let answer = cluster.node(node).request("POST", &format!("{path}/{action}"), body);
+                (answer.status == 200).then_some(())
+            });
+        };
+        let leader = self.cluster.leader();
+        for number in 0..=FORGOTTEN_AFTER {
+            post(&self.cluster, leader, "pause", &json!({ "reason": reason(number) }).to_string());
+        }
+        self.cluster.start(node);
+        wait_until("the node has the last decision", PATIENCE, || {
+            self.cluster.node(node).get(&path).body.contains(&last).then_some(())
+        });
+        let stored =
+            std::fs::read(self.cluster.data_dir(node).join("record.log")).expect("a store");
+        assert!(!String::from_utf8_lossy(&stored).contains(&first), "it got no snapshot");
+        post(&self.cluster, node, "resume", "");
+    }
+
+    /// A node of this release logs the other nodes that cannot encrypt.
+    fn check_encryption(&self, node: usize, all_encrypt: bool) {
+        let names_one = || self.cluster.log(node).contains(CANNOT_ENCRYPT).then_some(());
+        if all_encrypt {
             assert_eq!(names_one(), None, "{}", self.cluster.log(node));
         } else {
             wait_until("it names a node that cannot encrypt", PATIENCE, names_one);

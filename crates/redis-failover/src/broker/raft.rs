@@ -17,13 +17,13 @@ mod other_cluster;
 mod pre_vote;
 mod propose;
 mod recover;
-mod runtime;
 mod silence;
 mod status;
 mod store;
 #[cfg(test)]
 mod tests;
 mod types;
+mod write;
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -35,7 +35,8 @@ use failover_core::event::{Event, ProposalId};
 use failover_core::node::Token;
 use failover_core::record::Change;
 use failover_core::time::Time;
-use openraft::{Config, SnapshotPolicy};
+use openraft::rt::WatchReceiver;
+use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -46,8 +47,8 @@ use self::bootstrap::Invited;
 use self::leadership::Watcher;
 use self::lease::Lease;
 use self::machine::{Applied, Machine};
-use self::message::{FreshNode, MemberAnswer, MemberCall, MemberStatus};
-use self::network::{Contacts, DiskLag, Network};
+use self::message::{FreshNode, MemberAnswer, MemberCall, MemberStatus, RaftReply};
+use self::network::{Contacts, DiskLag, IncomingSnapshot, Network};
 use self::propose::{OpenProposals, Proposer};
 use self::store::{Founder, Meta, Opened, Store, StoreThread, StoredCluster};
 pub(crate) use self::types::random;
@@ -63,10 +64,6 @@ const EVENTS_MAX: usize = 1024;
 const SNAPSHOT_ENTRIES: u64 = 1000;
 /// Number of log entries that are kept after a snapshot, for followers that are slightly behind.
 const KEPT_ENTRIES: u64 = 200;
-/// The size of the chunks in which a snapshot is sent.
-const CHUNK_BYTES: u64 = 1 << 20;
-/// Maximum time for a member to store one chunk of a snapshot.
-const CHUNK_TIMEOUT_MS: u64 = 5000;
 /// Maximum number of queued invitations. The node accepts only one.
 const INVITES_MAX: usize = 4;
 /// Maximum time for a clean shutdown.
@@ -205,8 +202,7 @@ impl RaftBroker {
         let RaftInner { settings, to_driver, lease, contacts, clock, peers, .. } = &*self.0;
         let meta = self.meta();
         let cluster = meta.cluster.ok_or("this node has no cluster")?;
-        let mut store = self.store().ok_or("the node is stopping")?;
-        store.resign(meta.id).await?;
+        let store = self.store().ok_or("the node is stopping")?;
         let ours = OpenProposals::new(ProcessRun(random()?));
         let (machine, applied) = Machine::restore(store.clone(), ours.clone(), to_driver.clone())?;
         let network = Network {
@@ -218,13 +214,15 @@ impl RaftBroker {
             contacts: contacts.clone(),
             written: store.written(),
             disk_lag: DiskLag::default(),
+            incoming: IncomingSnapshot::default(),
             leads_from_term: Arc::default(),
             abandoned_term: Arc::default(),
+            heartbeat: Duration::from_millis(settings.heartbeat_ms),
             election_max: self.election_max(),
         };
         let failed = |error: &dyn std::fmt::Display| format!("Raft cannot be started: {error}");
         let config = self.0.config.clone();
-        let raft = Raft::new(meta.id, config, network.clone(), store.for_member(meta.id), machine)
+        let raft = Raft::new(meta.id, config, network.clone(), store.clone(), machine)
             .await
             .map_err(|error| failed(&error))?;
         if let Ok(first) = to_driver.reserve().await {
@@ -296,7 +294,13 @@ impl RaftBroker {
         match ask {
             MemberCall::Raft(ask) => match self.running() {
                 Some(running) => {
-                    MemberAnswer::Raft(running.network.answer(&running.raft, ask).await)
+                    // A heartbeat needs no disk. But a member that stores nothing must neither count for the lease, nor take
+                    // its record for current.
+                    let hangs = lock(&self.0.disk_problem).clone().filter(|_| ask.is_heartbeat());
+                    MemberAnswer::Raft(match hangs {
+                        Some(why) => RaftReply::Refused(why),
+                        None => running.network.answer(&running.raft, ask).await,
+                    })
                 }
                 None => MemberAnswer::Refused("this node is not a member yet".to_owned()),
             },
@@ -317,7 +321,7 @@ impl RaftBroker {
             });
         };
         let members = self.running().map(|running| {
-            let seen = running.raft.metrics().borrow().clone();
+            let seen = running.raft.metrics().borrow_watched().clone();
             let nodes = seen.membership_config.nodes();
             nodes.map(|(id, member)| (*id, member.addr.clone())).collect()
         });
@@ -367,7 +371,7 @@ impl RaftBroker {
     pub(crate) fn log_index(&self) -> u64 {
         let Some(running) = self.running() else { return 0 };
         // Raft renews its metrics at the end of a round, in which it may already have reported a commit.
-        let logged = running.raft.metrics().borrow().last_log_index;
+        let logged = running.raft.metrics().borrow_watched().last_log_index;
         logged.max(running.applied.newest_index()).unwrap_or_default()
     }
 
@@ -439,10 +443,15 @@ fn config(settings: &RaftSettings) -> Result<Config, String> {
         heartbeat_interval: settings.heartbeat_ms,
         election_timeout_min: settings.election_min_ms,
         election_timeout_max: settings.election_max_ms,
-        install_snapshot_timeout: CHUNK_TIMEOUT_MS,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        snapshot_max_chunk_size: CHUNK_BYTES,
         max_in_snapshot_log_to_keep: KEPT_ENTRIES,
+        // `leadership` allows an election when a majority lacks a leader, also for a restarted leader.
+        enable_elect: false,
+        enable_leader_restore: Some(false),
+        // Otherwise the leader stops when it finds that a follower was restored from a backup.
+        allow_log_reversion: Some(true),
+        // The others elect a leader only when the removed one falls silent.
+        removed_leader_step_down: StepDownPolicy::After(0),
         ..Config::default()
     };
     config.validate().map_err(|error| {

@@ -87,3 +87,24 @@ fn a_failover_waits_for_a_disk_that_the_majority_needs() {
     disks.release(leader);
     cluster.wait_masters(&[&group.replicas[0].addr()], PATIENCE);
 }
+
+#[test]
+fn a_leader_names_the_follower_whose_disk_holds_up_a_failover() {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let (mut cluster, disks) = guard(&group);
+    cluster.kill9(cluster.follower());
+    let (leader, follower) = (cluster.leader_of_all(), cluster.follower());
+    disks.hang(follower);
+    group.master.kill9();
+    wait_for_report(&cluster, leader, true);
+    let health = cluster.node(leader).get("/v1/health");
+    assert_eq!(health.status, 503, "{}", health.body);
+    assert!(
+        health.body.contains(&format!("the node {} ", cluster.id(follower))),
+        "{}",
+        health.body
+    );
+    assert_eq!(group.replicas[0].times_promoted(), 0, "nothing is recorded yet");
+    disks.release(follower);
+    cluster.wait_masters(&[&group.replicas[0].addr()], PATIENCE);
+}

@@ -1,15 +1,18 @@
 //! Reads and writes the record of a stopped node, to move it between brokers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use failover_core::addr::Addr;
 use failover_core::record::Record;
-use openraft::{CommittedLeaderId, EntryPayload, Membership};
+use openraft::EntryPayload;
 
 use super::machine::replay;
 use super::store::{Opened, Store, StoredCluster, exists};
-use super::types::{LogId, MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, random};
+use super::types::{
+    LogEntry, MemberId, Membership, RaftMember, SnapshotMeta, StoredMembership, Vote, log_id,
+    random,
+};
 
 /// The term and the index of the first entry in a copied record.
 const FIRST: u64 = 1;
@@ -26,8 +29,8 @@ pub(crate) async fn read(dir: &Path, addr: &Addr) -> Result<Record, String> {
     let replayed = replay(&opened.store);
     close(opened).await;
     let replayed = replayed?;
-    let is_decision = |payload: &EntryPayload<_>| matches!(payload, EntryPayload::Normal(_));
-    let open = replayed.rest.iter().filter(|entry| is_decision(&entry.payload)).count();
+    let is_decision = |entry: &LogEntry| matches!(entry.payload, EntryPayload::Normal(_));
+    let open = replayed.rest.iter().filter(|entry| is_decision(entry)).count();
     // A single voter needs no other node to agree.
     if open > 0 && replayed.membership.voter_ids().count() > 1 {
         return Err(format!(
@@ -51,14 +54,13 @@ pub(crate) async fn write(dir: &Path, addr: &Addr, record: &Record) -> Result<()
         .map_err(|error| format!("the record cannot be encoded: {error}"))?;
     let opened = open(dir, addr).await?;
     let id = MemberId::first(addr);
-    let last = LogId::new(CommittedLeaderId::new(FIRST, id), FIRST);
+    let last = log_id(FIRST, id, FIRST);
     let members = BTreeMap::from([(id, RaftMember { addr: addr.clone() })]);
-    let membership = Membership::new(vec![BTreeSet::from([id])], members);
+    let membership = Membership::from(members);
     let cluster = StoredCluster { id: random()?, list: vec![addr.clone()], founders: Vec::new() };
     let covers = SnapshotMeta {
         last_log_id: Some(last),
         last_membership: StoredMembership::new(Some(last), membership),
-        snapshot_id: format!("{:016x}", cluster.id),
     };
     let mut meta = opened.meta.clone();
     (meta.id, meta.cluster) = (id, Some(cluster));

@@ -1,7 +1,7 @@
 //! Handles a cluster that was founded but does not begin.
 //!
 //! The node that founds a cluster writes its first entry, and may die before. Then every other founder may write the
-//! same entry; Raft allows that, because it is the same on all of them. If the other founders have founded another
+//! same members, and the entry of the first leader counts. If the other founders have founded another
 //! cluster meanwhile, this one can never get a majority. The node gives it up then, and joins the others.
 
 use std::collections::BTreeMap;
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use failover_core::addr::Addr;
 use futures_util::future::join_all;
+use openraft::rt::WatchReceiver;
 use tokio::time::timeout;
 
 use super::bootstrap::{HELLO_TIMEOUT, HelloAnswer};
@@ -45,7 +46,7 @@ impl RaftBroker {
         loop {
             let agreed = timeout(BEGIN_WAIT, applied.wait_for(Option::is_some)).await.is_ok();
             // If there are more entries, there has been a leader.
-            if agreed || running.raft.metrics().borrow().last_log_index > Some(0) {
+            if agreed || running.raft.metrics().borrow_watched().last_log_index > Some(0) {
                 return;
             }
             // A vote for another node may come first. The next round checks the result.
@@ -71,7 +72,7 @@ impl RaftBroker {
         let cluster = meta.cluster?;
         let founder = cluster.founders.iter().any(|founder| founder.nonce == meta.nonce);
         let began = running.applied.last().borrow().is_some()
-            || running.raft.metrics().borrow().last_log_index > Some(0);
+            || running.raft.metrics().borrow_watched().last_log_index > Some(0);
         (founder && !began).then(|| {
             format!(
                 "the cluster of {} was founded but has not started: most of its nodes must run at the same time. If one no \

@@ -9,18 +9,20 @@ use failover_core::event::Event;
 use failover_core::node::{Leadership, NodeId, Token};
 use failover_core::time::Time;
 use openraft::ServerState;
+use openraft::rt::WatchReceiver;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
 use super::machine::Applied;
 use super::network::Network;
 use super::pre_vote::PreVote;
-use super::runtime::CHECK_INTERVAL;
 use super::silence::{ElectionDelay, Silence};
 use super::store::DiskFailure;
 use super::types::{LogId, MemberId, MemberMetrics, Raft, StoredMembership, name};
 use crate::broker::Ended;
 
+/// How often the lease is checked, and whether this node should start an election.
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Longest pause between two checks while there is a leader that was heard a moment ago. With few groups, these checks
 /// are most of the node's work. The pause is shorter if the election time-out is short.
 const CALM_INTERVAL_MAX: Duration = Duration::from_millis(50);
@@ -38,9 +40,6 @@ const ABSENT_AFTER: Duration = Duration::from_secs(5);
 struct LedTerm {
     term: u64,
     since: Time,
-    /// The end of its log when it began to lead. A restarted leader leads at once, before it knows which part of its
-    /// log was agreed.
-    log_index: Option<u64>,
 }
 
 /// The observed state, and the receiver of the events.
@@ -66,12 +65,12 @@ impl Watcher {
         let (mut led_term, mut agreed_at, mut absent) = (None, None, Vec::new());
         let news = |seen: &MemberMetrics| (seen.vote, self.network.contacts.last_leader_contact());
         let began = self.network.clock.now();
-        let mut silence = Silence::new(pause, began, news(&metrics.borrow()));
+        let mut silence = Silence::new(pause, began, news(&metrics.borrow_watched()));
         let Network { own, election_max, .. } = self.network;
-        let mut voted = metrics.borrow().vote;
+        let mut voted = metrics.borrow_watched().vote;
         let mut patience =
             ElectionDelay::new(own, self.election_min, election_max, voted.leader_id.term);
-        let mut pre_vote = None;
+        let (mut pre_vote, mut may_elect) = (None, false);
         loop {
             tokio::select! {
                 () = sleep(pause) => {}
@@ -93,7 +92,11 @@ impl Watcher {
                     could_win && vote.committed && silent >= election_max * ABANDON_ELECTIONS;
                 self.network.abandon(is_held_back.then_some(vote.leader_id.term));
                 // The timers of Raft do not notice that the node was paused.
-                self.raft.runtime_config().elect(silent >= patience.after(&seen.vote) && could_win);
+                let is_due = silent >= patience.after(&seen.vote) && could_win;
+                // Each call wakes Raft, and that wakes this task.
+                if std::mem::replace(&mut may_elect, is_due) != is_due {
+                    self.raft.runtime_config().elect(is_due);
+                }
                 // Raft does not wait for all writes, so errors are also checked here.
                 if seen.running_state.is_err() || self.failure.get().is_some() {
                     break;
@@ -118,14 +121,15 @@ impl Watcher {
                 self.send_event(Event::Leadership(leadership.clone())).await;
             }
             let led = led_term.as_ref().filter(|_| leadership.token().is_some());
-            let silent = led.map(|led| self.silent_voters(&metrics.borrow(), led.since, now));
+            let silent =
+                led.map(|led| self.silent_voters(&metrics.borrow_watched(), led.since, now));
             let silent = silent.unwrap_or_default();
             if silent != absent {
                 absent = silent;
                 self.send_event(Event::Absent(absent.clone())).await;
             }
         }
-        let last = metrics.borrow().clone();
+        let last = metrics.borrow_watched().clone();
         self.end(&last).await;
     }
 
@@ -162,20 +166,11 @@ impl Watcher {
         };
         if seen.state == ServerState::Leader {
             lease.start_leading(*own, term);
-            let from = match led_term {
-                Some(led_term) if led_term.term == term => led_term.log_index,
-                Some(_) | None => {
-                    let log_index = seen.last_log_index;
-                    *led_term = Some(LedTerm { term, since: now, log_index });
-                    log_index
-                }
-            };
+            if led_term.as_ref().is_none_or(|led_term| led_term.term != term) {
+                *led_term = Some(LedTerm { term, since: now });
+            }
             // Only now this node has applied all earlier decisions, and has proved that it leads this term.
-            let complete = applied.is_some_and(|last| {
-                last.leader_id.term == term
-                    && last.leader_id.node_id == *own
-                    && Some(last.index) >= from
-            });
+            let complete = applied.is_some_and(|last| last.leader_id == seen.vote.leader_id);
             // If the lease expires and is renewed in the same term, no other node has led meanwhile. Operations in
             // progress only wait for the lease, and are not started again.
             let followed = lease.quorum_age(now).filter(|age| !is_over(*age));
@@ -189,7 +184,7 @@ impl Watcher {
         }
         // While this node is a candidate, it may win the term at any time, and notices that only after its first
         // messages as the leader.
-        let own_vote = seen.vote.leader_id().voted_for() == Some(*own);
+        let own_vote = seen.vote.leader_id.node_id == *own;
         lease.stop_leading(if own_vote { term } else { term + 1 });
         *led_term = None;
         if membership.get_node(own).is_none() {
@@ -224,7 +219,7 @@ impl Watcher {
         self.send_event(Event::Leadership(Leadership::None)).await;
         let why = match (self.failure.get(), &seen.running_state) {
             (Some(why), _) => Ended::Failed(why.clone()),
-            (None, Err(openraft::error::Fatal::Stopped)) => Ended::Stopped,
+            (None, Err(openraft::errors::Fatal::Stopped)) => Ended::Stopped,
             // Without an error this happens only after a panic in a task.
             (None, Ok(())) => Ended::Failed(
                 "Raft crashed in this node: restart the node, and please report this".to_owned(),

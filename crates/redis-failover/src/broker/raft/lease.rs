@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use failover_core::node::Token;
 use failover_core::time::Time;
-use openraft::Membership;
 
-use super::types::{MemberId, RaftMember};
+use super::types::{MemberId, Membership};
 use crate::mutex::lock;
 
 /// The lease is one eighth shorter than the election time-out, because the clocks of two hosts differ.
@@ -86,7 +85,7 @@ impl Lease {
     }
 
     /// Sets the voters.
-    pub(crate) fn set_voters(&self, membership: &Membership<MemberId, RaftMember>) {
+    pub(crate) fn set_voters(&self, membership: &Membership) {
         let configs = membership.get_joint_config();
         let mut state = self.state();
         let mut both = state.configs.iter().zip(configs);
@@ -101,6 +100,11 @@ impl Lease {
             voters.iter().filter(|voter| members.contains(voter)).count() * 2 > voters.len()
         };
         !members.is_empty() && self.state().configs.iter().all(has_most)
+    }
+
+    /// Whether this node leads this term, with or without a majority.
+    pub(crate) fn leads(&self, term: u64) -> bool {
+        self.state().term == Some(term)
     }
 
     /// Whether this node may act under this token now.
@@ -175,7 +179,7 @@ mod tests {
         let lease = Lease::new(Duration::from_millis(800));
         let configs: Vec<BTreeSet<MemberId>> =
             configs.iter().map(|set| set.iter().map(|name| id(*name)).collect()).collect();
-        lease.set_voters(&Membership::new(configs, ()));
+        lease.set_voters(&Membership::new_with_defaults(configs, []));
         lease
     }
 

@@ -3,20 +3,21 @@
 //! Applied entries are reported in order. Entries that are applied again at a start are not: the driver receives the whole
 //! record instead, and then the later changes.
 
-use std::io::Cursor;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use failover_core::event::Event;
 use failover_core::record::Record;
-use openraft::storage::{RaftStateMachine, Snapshot};
-use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, RaftSnapshotBuilder};
 use tokio::sync::{mpsc, watch};
 
 use super::propose::OpenProposals;
 use super::store::Store;
 use super::types::{
-    LogEntry, LogId, MemberId, ProcessRun, Proposal, RaftMember, SnapshotMeta, StorageError,
-    StoredMembership, Types,
+    LogEntry, LogId, MemberId, ProcessRun, Proposal, Snapshot, SnapshotMeta, StoredMembership,
+    Types, log_id,
 };
 use crate::mutex::lock;
 
@@ -66,6 +67,22 @@ impl Machine {
         Ok((Self { shared, store, ours, to_driver }, applied))
     }
 
+    /// Applies entries, and reports their results.
+    async fn apply_entries(&self, entries: impl IntoIterator<Item = LogEntry>) {
+        let mut events = Vec::new();
+        let last = {
+            let mut state = self.shared.state();
+            for entry in entries {
+                state.apply(entry, &self.ours, &mut events);
+            }
+            state.last
+        };
+        for event in events {
+            self.send_event(event).await;
+        }
+        self.shared.last.send_replace(last);
+    }
+
     /// Sends an event to the driver. It is dropped if the driver has ended.
     async fn send_event(&self, event: Event) {
         let _ = self.to_driver.send(event).await;
@@ -94,12 +111,16 @@ pub(super) fn replay(store: &Store) -> Result<ReplayedStore, String> {
     let (mut agreed, mut all) =
         (MachineState::of_snapshot(store)?, MachineState::of_snapshot(store)?);
     let nobody = OpenProposals::new(ProcessRun(0));
-    // The first entry is the same on every member.
+    // The first entry has the same content on every member.
     let known = store.committed().map_or(0, |last| last.index);
     // The log still has some entries that are also in the snapshot.
     let first = agreed.last.map_or(0, |last| last.index + 1);
     let mut rest = Vec::new();
-    for entry in store.log_and_vote().0.into_iter().filter(|entry| entry.log_id.index >= first) {
+    for mut entry in store.log().into_iter().filter(|entry| entry.log_id.index >= first) {
+        if entry.log_id.index == 0 {
+            // Each founder may have written it in its own name, and agreed entries must have the same id everywhere.
+            entry.log_id = log_id(0, MemberId::default(), 0);
+        }
         all.apply(entry.clone(), &nobody, &mut Vec::new());
         if entry.log_id.index <= known {
             agreed.apply(entry, &nobody, &mut Vec::new());
@@ -203,68 +224,45 @@ impl MachineState {
     }
 }
 
-fn snapshot_read_error(error: impl std::fmt::Display) -> StorageError {
-    let why = format!("the snapshot of another member cannot be read: {error}");
-    StorageIOError::read_snapshot(None, AnyError::error(why)).into()
-}
-
-fn snapshot_write_error(why: String) -> StorageError {
-    StorageIOError::write_snapshot(None, AnyError::error(why)).into()
-}
-
 impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = Arc<[u8]>;
     type SnapshotBuilder = SnapshotMaker;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId>, openraft::StoredMembership<MemberId, RaftMember>), StorageError>
-    {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let state = self.shared.state();
         Ok((state.last, state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError>
+    async fn apply<Entries>(&mut self, entries: Entries) -> io::Result<()>
     where
-        I: IntoIterator<Item = LogEntry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        Entries: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
-        let (mut results, mut events) = (Vec::new(), Vec::new());
-        let last = {
-            let mut state = self.shared.state();
-            for entry in entries {
-                state.apply(entry, &self.ours, &mut events);
-                results.push(());
-            }
-            state.last
-        };
-        for event in events {
-            self.send_event(event).await;
+        let (entries, writers): (Vec<_>, Vec<_>) = entries.try_collect().await?;
+        self.apply_entries(entries).await;
+        // A writer takes every proposal as unsettled that was not reported before this.
+        for writer in writers.into_iter().flatten() {
+            writer.send(());
         }
-        self.shared.last.send_replace(last);
-        Ok(results)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
         let state = self.shared.state();
         SnapshotMaker {
             store: self.store.clone(),
-            covers: snapshot_meta(&state),
+            covers: SnapshotMeta {
+                last_log_id: state.last,
+                last_membership: state.membership.clone(),
+            },
             record: Some(state.record.clone()),
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<(), StorageError> {
-        let bytes = snapshot.into_inner();
-        let record: Record = serde_json::from_slice(&bytes).map_err(snapshot_read_error)?;
-        self.store.save_snapshot(meta, bytes.into()).await.map_err(snapshot_write_error)?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, bytes: Arc<[u8]>) -> io::Result<()> {
+        let record: Record = serde_json::from_slice(&bytes).map_err(|error| {
+            io::Error::other(format!("the snapshot of another member cannot be read: {error}"))
+        })?;
+        self.store.save_snapshot(meta, bytes).await.map_err(io::Error::other)?;
         let live = {
             let mut state = self.shared.state();
             state.record = record.clone();
@@ -279,21 +277,8 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError> {
-        Ok(self.store.snapshot().map(|(meta, record)| Snapshot {
-            meta,
-            snapshot: Box::new(Cursor::new(record.to_vec())),
-        }))
-    }
-}
-
-fn snapshot_meta(state: &MachineState) -> SnapshotMeta {
-    let at = state.last.as_ref();
-    SnapshotMeta {
-        last_log_id: state.last,
-        last_membership: state.membership.clone(),
-        snapshot_id: at
-            .map_or_else(String::new, |last| format!("{}-{}", last.leader_id.term, last.index)),
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.store.snapshot().map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 
@@ -305,18 +290,15 @@ pub(crate) struct SnapshotMaker {
 }
 
 impl RaftSnapshotBuilder<Types> for SnapshotMaker {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
+    type SnapshotData = Arc<[u8]>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let record = self.record.take().unwrap_or_default();
         // The record of thousands of groups takes too long for a thread of the runtime.
-        let bytes = tokio::task::spawn_blocking(move || serde_json::to_vec(&record))
-            .await
-            .map_err(|error| snapshot_write_error(error.to_string()))?
-            .map_err(|error| snapshot_write_error(error.to_string()))?;
-        self.store
-            .save_snapshot(&self.covers, bytes.clone().into())
-            .await
-            .map_err(snapshot_write_error)?;
-        Ok(Snapshot { meta: self.covers.clone(), snapshot: Box::new(Cursor::new(bytes)) })
+        let encode = move || serde_json::to_vec(&record).map(Arc::<[u8]>::from);
+        let bytes = tokio::task::spawn_blocking(encode).await??;
+        self.store.save_snapshot(&self.covers, bytes.clone()).await.map_err(io::Error::other)?;
+        Ok(Snapshot { meta: self.covers.clone(), snapshot: bytes })
     }
 }
 

@@ -3,19 +3,23 @@
 //! A new node first receives the log without a vote, and becomes a voter when it is up to date. If a leader stops in
 //! the middle of a change, the next one completes it, but does not remove a member that the new node was to replace.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::event::RefusalCode;
 use failover_core::node::Token;
-use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{ChangeMembers, ServerState};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::rt::WatchReceiver;
+use openraft::{ChangeMembers, EntryPayload, Precondition, ServerState};
 use tokio::sync::MutexGuard;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::message::{MemberAnswer, MemberCall};
-use super::types::{Batch, LogId, MemberId, MemberMetrics, RaftMember, format_addrs, name};
+use super::types::{
+    Batch, LogId, MemberId, MemberMetrics, Membership, RaftMember, format_addrs, name,
+};
+use super::write::{WriteResult, when_ready};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::repeated_message::RepeatedMessage;
 use crate::broker::{MemberRole, MemberView, NotChanged};
@@ -35,13 +39,12 @@ const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 type Changing<'a> = MutexGuard<'a, ()>;
-type MembershipWrite<T> = Result<T, RaftError<MemberId, ClientWriteError<MemberId, RaftMember>>>;
 
 impl RaftBroker {
     /// All members by address.
     pub(crate) fn members(&self) -> Vec<MemberView> {
         let Some(running) = self.running() else { return Vec::new() };
-        let seen = running.raft.metrics().borrow().clone();
+        let seen = running.raft.metrics().borrow_watched().clone();
         let (network, now) = (&running.network, running.network.clock.now());
         let membership = seen.membership_config.membership();
         let voters: BTreeSet<MemberId> = membership.voter_ids().collect();
@@ -119,7 +122,7 @@ impl RaftBroker {
         }
         let rest = &voters - &ids;
         running.check_majority(&rest, addr).await?;
-        running.change(ChangeMembers::ReplaceAllVoters(rest)).await
+        running.replace_voters(rest).await
     }
 
     /// Answers a node that has the address of a member and wants to vote.
@@ -200,7 +203,7 @@ impl RaftBroker {
     ) -> Result<(), NotChanged> {
         let (joint, learner) = running.unfinished_change();
         if joint {
-            return running.change(ChangeMembers::ReplaceAllVoters(running.voters())).await;
+            return running.finish_change().await;
         }
         if let Some((id, addr)) = learner {
             return running.promote(id, &addr, BTreeSet::new()).await;
@@ -290,7 +293,7 @@ impl RunningRaft {
     pub(super) fn token(&self) -> Option<Token> {
         let (token, leads) = {
             let metrics = self.raft.metrics();
-            let seen = metrics.borrow();
+            let seen = metrics.borrow_watched();
             (Token(seen.current_term), seen.state == ServerState::Leader)
         };
         let network = &self.network;
@@ -299,20 +302,20 @@ impl RunningRaft {
 
     /// Whether a member votes, as far as this node knows.
     pub(super) fn is_voter(&self, id: MemberId) -> bool {
-        self.raft.metrics().borrow().membership_config.voter_ids().any(|voter| voter == id)
+        self.raft.metrics().borrow_watched().membership_config.voter_ids().any(|voter| voter == id)
     }
 
     /// Whether this node knows the members and is not one of them.
     pub(super) fn is_outside(&self) -> bool {
         let metrics = self.raft.metrics();
-        let seen = metrics.borrow();
+        let seen = metrics.borrow_watched();
         let mut members = seen.membership_config.nodes().peekable();
         members.peek().is_some() && members.all(|(id, _)| *id != self.network.own)
     }
 
     pub(super) fn leader(&self) -> Option<Addr> {
         let metrics = self.raft.metrics();
-        let seen = metrics.borrow();
+        let seen = metrics.borrow_watched();
         let leader = seen.current_leader?;
         seen.membership_config.membership().get_node(&leader).map(|member| member.addr.clone())
     }
@@ -320,7 +323,7 @@ impl RunningRaft {
     /// The members at this address.
     pub(super) fn members_at(&self, addr: &Addr) -> BTreeSet<MemberId> {
         let metrics = self.raft.metrics();
-        let seen = metrics.borrow();
+        let seen = metrics.borrow_watched();
         let at = seen.membership_config.nodes().filter(|(_, member)| member.addr == *addr);
         at.map(|(id, _)| *id).collect()
     }
@@ -328,16 +331,16 @@ impl RunningRaft {
     /// The voters, or those after the present change.
     fn voters(&self) -> BTreeSet<MemberId> {
         let metrics = self.raft.metrics();
-        let seen = metrics.borrow();
+        let seen = metrics.borrow_watched();
         seen.membership_config.membership().get_joint_config().last().cloned().unwrap_or_default()
     }
 
     /// Whether a change is incomplete, and a member without a vote if there is one.
     fn unfinished_change(&self) -> (bool, Option<(MemberId, Addr)>) {
         let metrics = self.raft.metrics();
-        let seen = metrics.borrow();
+        let seen = metrics.borrow_watched();
         let membership = seen.membership_config.membership();
-        let learner = membership.learner_ids().next();
+        let learner = membership.non_write_voter_ids().next();
         let learner = learner.and_then(|id| Some((id, membership.get_node(&id)?.addr.clone())));
         (membership.get_joint_config().len() > 1, learner)
     }
@@ -349,7 +352,7 @@ impl RunningRaft {
         rest: &BTreeSet<MemberId>,
         removed: &Addr,
     ) -> Result<(), NotChanged> {
-        let write = self.raft.client_write(Batch { proposals: Vec::new().into() });
+        let write = when_ready(|| self.raft.client_write(Batch { proposals: Vec::new().into() }));
         let Ok(Ok(written)) = timeout(AGREE_TIMEOUT, write).await else { return Err(no_leader()) };
         let behind = |seen: &MemberMetrics| -> Vec<Addr> {
             let voters = seen.membership_config.nodes().filter(|(id, _)| rest.contains(id));
@@ -364,7 +367,7 @@ impl RunningRaft {
         Err(refused(format!(
             "{removed} was not removed, because the other members would have no majority, and no master could be replaced: \
              a test write was not confirmed by {}. First repair or remove the members that do not work",
-            format_addrs(&behind(&self.raft.metrics().borrow()))
+            format_addrs(&behind(&self.raft.metrics().borrow_watched()))
         )))
     }
 
@@ -377,9 +380,7 @@ impl RunningRaft {
     ) -> Result<(), NotChanged> {
         let learner = ChangeMembers::AddNodes([(id, RaftMember { addr: addr.clone() })].into());
         let keeps_learners = true;
-        change_result(
-            timeout(AGREE_TIMEOUT, self.raft.change_membership(learner, keeps_learners)).await,
-        )?;
+        agree(|| self.raft.change_membership(learner.clone(), keeps_learners)).await?;
         self.promote(id, addr, out).await
     }
 
@@ -400,7 +401,7 @@ impl RunningRaft {
         out.extend(self.members_at(addr));
         let mut voters = &self.voters() - &out;
         voters.insert(id);
-        self.change(ChangeMembers::ReplaceAllVoters(voters)).await?;
+        self.replace_voters(voters).await?;
         tracing::info!("{addr} is a member now");
         Ok(())
     }
@@ -409,7 +410,7 @@ impl RunningRaft {
         loop {
             let (own, theirs) = {
                 let metrics = self.raft.metrics();
-                let seen = metrics.borrow();
+                let seen = metrics.borrow_watched();
                 let theirs = stored_by(&seen, id);
                 (seen.last_log_index.unwrap_or_default(), theirs)
             };
@@ -420,10 +421,33 @@ impl RunningRaft {
         }
     }
 
+    /// Changes the voters in two steps: first the old and the new ones decide together, then the new ones alone.
+    ///
+    /// openraft would leave out the first step if it can. But a leader that removes itself relies on it: it shows that the
+    /// remaining voters have all that was agreed (see `Network::leaves_cluster_to`).
+    async fn replace_voters(&self, voters: BTreeSet<MemberId>) -> Result<(), NotChanged> {
+        if self.unfinished_change().0 {
+            self.finish_change().await?;
+        }
+        let before = self.raft.metrics().borrow_watched().membership_config.clone();
+        let nodes: BTreeMap<_, _> = before.nodes().map(|(id, node)| (*id, node.clone())).collect();
+        let both = Membership::new(vec![before.voter_ids().collect(), voters.clone()], nodes)
+            .map_err(|error| impossible(&error))?;
+        let unchanged =
+            || [Precondition::LastMembershipLogId { last_membership_log_id: *before.log_id() }];
+        agree(|| self.raft.append_membership(both.clone(), EntryPayload::Blank, unchanged()))
+            .await?;
+        self.change(ChangeMembers::ReplaceAllVoters(voters)).await
+    }
+
+    /// Takes the second step of [`Self::replace_voters`], which an error or another leader has left undone.
+    async fn finish_change(&self) -> Result<(), NotChanged> {
+        self.change(ChangeMembers::ReplaceAllVoters(self.voters())).await
+    }
+
     /// Changes the members. Those that lose their vote are removed.
     async fn change(&self, change: ChangeMembers<MemberId, RaftMember>) -> Result<(), NotChanged> {
-        let written = timeout(AGREE_TIMEOUT, self.raft.change_membership(change, false)).await;
-        change_result(written)
+        agree(|| self.raft.change_membership(change.clone(), false)).await
     }
 }
 
@@ -432,10 +456,11 @@ fn stored_by(seen: &MemberMetrics, id: MemberId) -> Option<LogId> {
     *seen.replication.as_ref()?.get(&id)?
 }
 
-fn change_result<T>(
-    written: Result<MembershipWrite<T>, tokio::time::error::Elapsed>,
+/// Writes a change of the members, and waits until it is agreed.
+async fn agree<Write: Future<Output = WriteResult>>(
+    write: impl Fn() -> Write,
 ) -> Result<(), NotChanged> {
-    let error = match written {
+    let error = match timeout(AGREE_TIMEOUT, when_ready(write)).await {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(error)) => error,
         Err(_) => {
@@ -446,14 +471,14 @@ fn change_result<T>(
         }
     };
     Err(match error {
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(
-            ChangeMembershipError::InProgress(_),
-        )) => busy(),
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
-            refused(format!("the members cannot be changed in this way: {error}"))
-        }
-        // This error also occurs for changes that were in progress when the leadership ended.
-        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) | RaftError::Fatal(_) => unknown(
+        RaftError::APIError(
+            ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_))
+            | ClientWriteError::PreconditionFailed(_),
+        ) => busy(),
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => impossible(&error),
+        // Even if this step was refused, the next leader may complete the one before it.
+        RaftError::APIError(ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_))
+        | RaftError::Fatal(_) => unknown(
             "this node is no longer the leader, and the change may have been made: check GET /v1/cluster"
                 .to_owned(),
         ),
@@ -468,6 +493,10 @@ fn no_leader() -> NotChanged {
 fn busy() -> NotChanged {
     let message = "another change of the members is in progress: wait until it is done".to_owned();
     NotChanged { code: RefusalCode::Busy, message }
+}
+
+fn impossible(error: &dyn std::fmt::Display) -> NotChanged {
+    refused(format!("the members cannot be changed in this way: {error}"))
 }
 
 fn refused(message: String) -> NotChanged {

@@ -1,15 +1,12 @@
 //! Messages between members, and from nodes that want to become members.
 
 use failover_core::addr::Addr;
-use openraft::error::InstallSnapshotError;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteResponse,
-};
-use serde::{Deserialize, Serialize};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteResponse};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::store::StoredCluster;
-use super::types::{MemberId, SnapshotMeta, Types, Vote, VoteRequest};
+use super::types::{LogId, MemberId, StoredMembership, Types, Vote, VoteRequest};
 
 /// A message to another node.
 #[derive(Serialize, Deserialize)]
@@ -79,9 +76,14 @@ pub(crate) struct RaftCall {
     pub(super) rpc: Rpc,
 }
 
-#[cfg(test)]
 impl RaftCall {
+    /// Whether it is from a leader, and has nothing to store.
+    pub(super) fn is_heartbeat(&self) -> bool {
+        matches!(&self.rpc, Rpc::Append(request) if request.entries.is_empty())
+    }
+
     /// A message from a candidate.
+    #[cfg(test)]
     pub(super) fn candidate(
         from: MemberId,
         to: MemberId,
@@ -105,44 +107,70 @@ pub(super) enum Rpc {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RaftReply {
     Append {
-        reply: AppendEntriesResponse<MemberId>,
+        reply: AppendReply,
         /// How long the member will not vote for another node, if it follows the sender.
         keeps_ms: u64,
     },
     PreVote {
         has_leader: bool,
     },
-    Vote(VoteResponse<MemberId>),
-    Snapshot(Result<InstallSnapshotResponse<MemberId>, InstallSnapshotError>),
+    Vote(VoteResponse<Types>),
+    /// Older releases send an error if they lack the chunks before this one. Newer ones refuse the chunk.
+    Snapshot(Result<SnapshotResponse<Types>, serde_json::Value>),
     /// The message was for another recipient, or the recipient cannot answer; contains the reason.
     Refused(String),
 }
 
-/// A part of a snapshot: openraft's own, but with its bytes in hexadecimal and not as a list of numbers.
-#[derive(Serialize, Deserialize)]
+/// What a member did with entries or a heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum AppendReply {
+    /// It has them on its disk.
+    Success,
+    /// It lacks the entry before them.
+    Conflict,
+    /// It has voted for a later leader than the sender.
+    HigherVote(Vote),
+}
+
+impl AppendReply {
+    /// Whether the member accepts the sender as its leader, even if their logs differ.
+    pub(super) fn accepts_leader(self) -> bool {
+        match self {
+            Self::Success | Self::Conflict => true,
+            Self::HigherVote(_) => false,
+        }
+    }
+}
+
+/// A part of a snapshot.
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct SnapshotChunk {
-    vote: Vote,
-    meta: SnapshotMeta,
-    offset: u64,
-    data: String,
-    done: bool,
+    pub(super) vote: Vote,
+    pub(super) meta: ChunkMeta,
+    /// The number of bytes before this part.
+    pub(super) offset: usize,
+    #[serde(serialize_with = "write_hex", deserialize_with = "read_hex")]
+    pub(super) data: Vec<u8>,
+    /// Whether it is the last part.
+    pub(super) done: bool,
 }
 
-impl From<InstallSnapshotRequest<Types>> for SnapshotChunk {
-    fn from(request: InstallSnapshotRequest<Types>) -> Self {
-        let InstallSnapshotRequest { vote, meta, offset, data, done } = request;
-        Self { vote, meta, offset, data: to_hex(&data), done }
-    }
+/// The snapshot that a chunk belongs to.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ChunkMeta {
+    pub(super) last_log_id: Option<LogId>,
+    pub(super) last_membership: StoredMembership,
+    /// Tells one transfer from another.
+    pub(super) snapshot_id: String,
 }
 
-impl TryFrom<SnapshotChunk> for InstallSnapshotRequest<Types> {
-    type Error = String;
+fn write_hex<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&to_hex(bytes))
+}
 
-    fn try_from(chunk: SnapshotChunk) -> Result<Self, String> {
-        let SnapshotChunk { vote, meta, offset, data, done } = chunk;
-        let data = from_hex(&data).ok_or("a part of a snapshot is not valid hexadecimal")?;
-        Ok(Self { vote, meta, offset, data, done })
-    }
+fn read_hex<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+    from_hex(&String::deserialize(deserializer)?)
+        .ok_or_else(|| D::Error::custom("a part of a snapshot is not valid hexadecimal"))
 }
 
 const DIGITS: &[u8; 16] = b"0123456789abcdef";

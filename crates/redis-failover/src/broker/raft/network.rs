@@ -5,6 +5,7 @@
 
 mod disk_lag;
 mod link;
+mod snapshot;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,13 +13,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use failover_core::time::Time;
-use openraft::error::RaftError;
-use openraft::raft::{AppendEntriesResponse, VoteResponse};
+use openraft::raft::{AppendError, VoteResponse};
+use openraft::rt::WatchReceiver;
 
 pub(crate) use self::disk_lag::DiskLag;
 pub(super) use self::link::MemberLink;
+pub(crate) use self::snapshot::IncomingSnapshot;
 use super::lease::Lease;
-use super::message::{RaftCall, RaftReply, Rpc};
+use super::message::{AppendReply, RaftCall, RaftReply, Rpc};
 use super::store::Written;
 use super::types::{LogId, MemberId, Raft};
 use crate::clock::Clock;
@@ -106,10 +108,13 @@ pub(crate) struct Network {
     /// What is on this node's disk.
     pub(crate) written: Written,
     pub(crate) disk_lag: DiskLag,
+    pub(crate) incoming: IncomingSnapshot,
     /// This node has given way in the terms before this one.
     pub(crate) leads_from_term: Arc<AtomicU64>,
     /// See [`Self::abandon`]. 0 for none.
     pub(crate) abandoned_term: Arc<AtomicU64>,
+    /// The interval between heartbeats.
+    pub(crate) heartbeat: Duration,
     /// Maximum time to wait for an answer. A later answer would not extend the lease.
     pub(crate) election_max: Duration,
 }
@@ -167,10 +172,11 @@ impl Network {
 
     /// Whether the log of this node has its own removal, and every majority of the remaining voters includes the candidate.
     ///
-    /// Such a candidate has all that was agreed, so its log counts as newer. It may lack the removal and then needs this vote,
-    /// and a removed node does not stand for election itself.
+    /// Such a candidate has all that was agreed, because the voters change in two steps and it has confirmed the first. So its
+    /// log counts as newer. It may lack the removal and then needs this vote, and a removed node does not stand for election
+    /// itself.
     fn leaves_cluster_to(&self, raft: &Raft, candidate: MemberId) -> bool {
-        let members = Arc::clone(&raft.metrics().borrow().membership_config);
+        let members = Arc::clone(&raft.metrics().borrow_watched().membership_config);
         let [voters] = &members.membership().get_joint_config()[..] else { return false };
         let is_removed = members.membership().get_node(&self.own).is_none();
         is_removed && voters.contains(&candidate) && voters.len() <= 2
@@ -193,8 +199,13 @@ impl Network {
                         .to_owned());
                 }
                 let at = self.clock.now();
-                let reply = raft.append_entries(request).await.map_err(|error| gone(&error))?;
-                if leads && accepts_leader(&reply) {
+                let reply =
+                    match raft.append_entries(request).await.map_err(|error| gone(&error))? {
+                        Ok(_) => AppendReply::Success,
+                        Err(AppendError::Conflict { .. }) => AppendReply::Conflict,
+                        Err(AppendError::HigherVote(vote)) => AppendReply::HigherVote(vote),
+                    };
+                if leads && reply.accepts_leader() {
                     self.contacts.record_leader_contact(from, at);
                 }
                 let keeps_ms = u64::try_from(self.election_max.as_millis()).unwrap_or(u64::MAX);
@@ -212,9 +223,9 @@ impl Network {
                     has_leader: self.contacts.last_leader_contact().is_some_and(is_recent),
                 }
             }
-            // In openraft, followers reject votes while they have a leader, but a leader steps down for any candidate.
+            // openraft has a lease too, but that does not count all heartbeats and may end before this one.
             Rpc::Vote(_) if self.lease.is_valid(self.clock.now()) => {
-                let vote = raft.metrics().borrow().vote;
+                let vote = raft.metrics().borrow_watched().vote;
                 RaftReply::Vote(VoteResponse { vote, vote_granted: false, last_log_id: None })
             }
             Rpc::Vote(mut request) => {
@@ -224,11 +235,9 @@ impl Network {
                 self.lease.discard_acks(self.clock.now());
                 RaftReply::Vote(raft.vote(request).await.map_err(|error| gone(&error))?)
             }
-            Rpc::Snapshot(chunk) => match raft.install_snapshot(chunk.try_into()?).await {
-                Ok(reply) => RaftReply::Snapshot(Ok(reply)),
-                Err(RaftError::APIError(error)) => RaftReply::Snapshot(Err(error)),
-                Err(RaftError::Fatal(error)) => return Err(gone(&error)),
-            },
+            Rpc::Snapshot(chunk) => {
+                RaftReply::Snapshot(Ok(self.incoming.accept(raft, chunk).await?))
+            }
         })
     }
 }
@@ -236,17 +245,7 @@ impl Network {
 /// Whether this is a member, as far as is known here. A node that knows no member yet accepts every sender.
 fn is_known_member(raft: &Raft, member: MemberId) -> bool {
     let metrics = raft.metrics();
-    let seen = metrics.borrow();
+    let seen = metrics.borrow_watched();
     let mut members = seen.membership_config.nodes().peekable();
     members.peek().is_none() || members.any(|(id, _)| *id == member)
-}
-
-/// Whether the reply shows that the member accepts the sender as its leader, even if their logs differ.
-fn accepts_leader(reply: &AppendEntriesResponse<MemberId>) -> bool {
-    match reply {
-        AppendEntriesResponse::Success
-        | AppendEntriesResponse::PartialSuccess(_)
-        | AppendEntriesResponse::Conflict => true,
-        AppendEntriesResponse::HigherVote(_) => false,
-    }
 }

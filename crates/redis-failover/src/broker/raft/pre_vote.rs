@@ -6,11 +6,10 @@
 use std::time::Duration;
 
 use failover_core::time::Time;
-use openraft::Membership;
 use tokio::task::JoinSet;
 
 use super::network::{MemberLink, Network};
-use super::types::{MemberId, RaftMember};
+use super::types::{MemberId, Membership};
 
 /// The questions and answers during one silence.
 #[derive(Default)]
@@ -26,7 +25,7 @@ impl PreVote {
     pub(super) fn is_won(
         &mut self,
         network: &Network,
-        members: &Membership<MemberId, RaftMember>,
+        members: &Membership,
         interval: Duration,
     ) -> bool {
         let (own, now) = (network.own, network.clock.now());

@@ -11,11 +11,12 @@ use std::time::Duration;
 use failover_core::event::{Event, ProposalId};
 use failover_core::node::Token;
 use failover_core::record::Change;
-use openraft::error::RaftError;
+use openraft::errors::RaftError;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
 use super::types::{Batch, Changes, ProcessRun, Proposal, Raft};
+use super::write::when_ready;
 use crate::mutex::lock;
 
 /// Maximum number of proposals that wait for an entry.
@@ -207,7 +208,7 @@ async fn write(
 ) {
     let numbers: Vec<u64> = proposals.iter().map(|proposal| proposal.number).collect();
     let batch = Batch { proposals: proposals.into() };
-    let why = match timeout(END_TIMEOUT, raft.client_write(batch)).await {
+    let why = match timeout(END_TIMEOUT, when_ready(|| raft.client_write(batch.clone()))).await {
         Ok(Ok(_)) => "the log continued without a result for it".to_owned(),
         Ok(Err(RaftError::APIError(_))) => {
             "this node lost the leadership before there was an agreement".to_owned()

@@ -5,18 +5,21 @@
 //! what they lack, and lose entries that were never agreed. The cluster gets a new number, which is the same on all of
 //! them. Messages of the removed nodes are ignored, if those come back.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use failover_core::addr::Addr;
 use futures_util::future::join_all;
-use openraft::{EntryPayload, Membership};
+use openraft::EntryPayload;
+use openraft::rt::WatchReceiver;
 use sha2::{Digest, Sha256};
 
 use super::bootstrap::HelloAnswer;
 use super::machine::{ReplayedStore, replay};
 use super::members::ANSWER_TIMEOUT;
 use super::store::{Meta, Store};
-use super::types::{MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, format_addrs};
+use super::types::{
+    MemberId, Membership, RaftMember, SnapshotMeta, StoredMembership, Vote, format_addrs,
+};
 use super::{RaftBroker, lock};
 
 impl RaftBroker {
@@ -58,7 +61,7 @@ impl RaftBroker {
     /// A sentence, if the setting would remove members at the next start.
     pub(super) fn next_start_problem(&self) -> Option<String> {
         let running = self.running().filter(|_| self.0.settings.removes_unlisted_members)?;
-        let members = running.raft.metrics().borrow().membership_config.clone();
+        let members = running.raft.metrics().borrow_watched().membership_config.clone();
         let unlisted = unlisted_voters(&members, &self.0.settings.initial_members());
         (!unlisted.is_empty()).then(|| {
             format!(
@@ -107,11 +110,9 @@ async fn recover(
     cluster.id = next_id(cluster.id, list);
     // The new cluster has no other founders.
     cluster.founders.clear();
-    let ids: BTreeSet<MemberId> = members.keys().copied().collect();
     let covers = SnapshotMeta {
         last_log_id: last,
-        last_membership: StoredMembership::new(last, Membership::new(vec![ids], members)),
-        snapshot_id: format!("{:016x}", cluster.id),
+        last_membership: StoredMembership::new(last, Membership::from(members)),
     };
     let record = serde_json::to_vec(&record)
         .map_err(|error| format!("the record cannot be encoded: {error}"))?;
@@ -121,8 +122,7 @@ async fn recover(
             entry.payload = EntryPayload::Blank;
         }
     }
-    let (_, vote) = store.log_and_vote();
-    let vote = Vote::new(vote.leader_id.term + 1, meta.id);
+    let vote = Vote::new(store.term() + 1, meta.id);
     store.replace(&covers, record.into(), rest, &vote, meta).await
 }
 

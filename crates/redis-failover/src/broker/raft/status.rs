@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::node::Token;
+use openraft::rt::WatchReceiver;
 use tokio::time::sleep;
 
 use super::{RaftBroker, RunningRaft, lock};
@@ -23,7 +24,7 @@ impl RaftBroker {
     /// it send commands for it.
     pub(crate) fn follows(&self, token: Token) -> bool {
         let Some(running) = self.running() else { return false };
-        let term = running.raft.metrics().borrow().current_term;
+        let term = running.raft.metrics().borrow_watched().current_term;
         term == token.0
             && self.leader_age(&running).is_some_and(|age| age < running.network.election_max)
     }
@@ -47,7 +48,7 @@ impl RaftBroker {
 
     /// The newest term that this node knows.
     pub(crate) fn term(&self) -> Option<u64> {
-        self.running().map(|running| running.raft.metrics().borrow().current_term)
+        self.running().map(|running| running.raft.metrics().borrow_watched().current_term)
     }
 
     /// The address of the leader, which may be this node, as far as this node knows.
@@ -114,7 +115,7 @@ impl RaftBroker {
     }
 
     fn leader_age(&self, running: &RunningRaft) -> Option<Duration> {
-        let leader = running.raft.metrics().borrow().current_leader?;
+        let leader = running.raft.metrics().borrow_watched().current_leader?;
         let heard = self.0.contacts.last_as_leader(leader)?;
         Some(self.0.clock.now().since(heard))
     }

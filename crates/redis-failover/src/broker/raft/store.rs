@@ -9,15 +9,16 @@ mod file;
 mod tests;
 mod writer;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::io;
 use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use failover_core::addr::Addr;
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{AnyError, EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogIdOptionExt, LogState, RaftLogReader};
 use tokio::sync::{mpsc, oneshot, watch};
 
 pub(crate) use disk::{Founder, Meta, OpenError, StoredCluster};
@@ -25,9 +26,7 @@ use file::StoreFile;
 pub(crate) use writer::DiskFailure;
 use writer::{DiskWriter, JOBS_MAX, OnWritten, WriteJob, Writes};
 
-use super::types::{
-    LogEntry, LogId, MemberId, Membership, SnapshotMeta, StorageError, Types, Vote,
-};
+use super::types::{LogEntry, LogId, SnapshotMeta, Types, Vote};
 use crate::mutex::lock;
 
 /// Maximum total size in bytes of entries that are sent to a follower at once, unless one entry alone is larger.
@@ -46,11 +45,12 @@ pub(crate) struct Store {
     failure: DiskFailure,
     written: Written,
     writes: Writes,
-    /// The member whose Raft uses this clone.
-    own: Option<MemberId>,
     /// Held while a snapshot is written, so that an older one never follows a newer one.
     snapshots: Arc<tokio::sync::Mutex<()>>,
 }
+
+/// Reads the log. It does not keep the store open, so a stop need not wait for members that do not answer.
+pub(crate) struct LogReader(Arc<Mutex<CachedContent>>);
 
 /// The last entry that is on disk. The channel is closed when the store ends.
 pub(crate) type Written = watch::Receiver<Option<LogId>>;
@@ -66,18 +66,6 @@ struct CachedContent {
     vote: Option<Vote>,
     committed: Option<LogId>,
     snapshot: Option<(SnapshotMeta, Arc<[u8]>)>,
-    /// The membership as of the last entry, committed or not.
-    members: Option<Membership>,
-}
-
-/// Entries that were just added to the cached log, and still have to be written.
-struct AppendedEntries {
-    /// The encoded entries, by index.
-    entries: Vec<(u64, Vec<u8>)>,
-    /// The last one.
-    last: Option<LogId>,
-    /// Whether Raft need not wait until they are on disk.
-    is_reported_early: bool,
 }
 
 /// An entry and its encoded length.
@@ -98,31 +86,20 @@ impl CachedContent {
     }
 
     fn push(&mut self, entry: LogEntry, bytes: usize) {
-        if let EntryPayload::Membership(members) = &entry.payload {
-            self.members = Some(members.clone());
-        }
         self.log.insert(entry.log_id.index, SizedEntry { entry, bytes });
     }
 
-    /// Recomputes the membership after entries were removed or a snapshot was installed.
-    fn recompute_members(&mut self) {
-        let logged = self.log.values().rev().find_map(|kept| match &kept.entry.payload {
-            EntryPayload::Membership(members) => Some(members.clone()),
-            EntryPayload::Blank | EntryPayload::Normal(_) => None,
-        });
-        let saved = self.snapshot.as_ref().map(|(covers, _)| covers.last_membership.membership());
-        self.members = logged.or_else(|| saved.cloned());
-    }
-
-    /// Whether `own` wrote the last entry as the current leader, and the entry needs another member to be committed.
-    fn leads_others(&self, own: MemberId) -> bool {
-        let last = self.last_log_id().map(|last| last.leader_id);
-        let leads = self.vote.is_some_and(|vote| {
-            vote.committed && vote.leader_id.node_id == own && last == Some(vote.leader_id)
-        });
-        // Also check the future membership: a leader that becomes the only voter commits its entries alone.
-        let voters = self.members.iter().flat_map(Membership::get_joint_config);
-        leads && voters.map(BTreeSet::len).min() > Some(1)
+    fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Vec<LogEntry> {
+        let mut bytes = 0;
+        let mut entries = Vec::new();
+        for kept in self.log.range(range).map(|(_, kept)| kept) {
+            bytes += kept.bytes;
+            if bytes > bytes_max && !entries.is_empty() {
+                break;
+            }
+            entries.push(kept.entry.clone());
+        }
+        entries
     }
 }
 
@@ -158,15 +135,8 @@ impl Store {
         };
         let thread = std::thread::spawn(move || writer.run());
         let mirror = Arc::new(Mutex::new(mirror));
-        let store = Self {
-            mirror,
-            jobs: sender,
-            failure,
-            written,
-            writes,
-            own: None,
-            snapshots: Arc::default(),
-        };
+        let store =
+            Self { mirror, jobs: sender, failure, written, writes, snapshots: Arc::default() };
         (store, StoreThread(thread))
     }
 
@@ -178,11 +148,6 @@ impl Store {
     /// The number of the write that is in progress.
     pub(super) fn current_write(&self) -> Option<u64> {
         self.writes.current()
-    }
-
-    /// A clone for the Raft of this member. As leader it may send entries before they are on the local disk.
-    pub(super) fn for_member(&self, own: MemberId) -> Self {
-        Self { own: Some(own), ..self.clone() }
     }
 
     /// The last entry that is on disk.
@@ -197,19 +162,6 @@ impl Store {
     pub(crate) async fn save_meta(&self, meta: &Meta) -> Result<(), String> {
         let bytes = meta.to_bytes()?;
         self.write(|done| WriteJob::Meta(bytes, done)).await
-    }
-
-    /// Makes a member that was the leader when it stopped start a new election. openraft would let it continue in the same
-    /// term, but the decisions of a process end with that process, so the next process must not reuse its token.
-    pub(super) async fn resign(&mut self, own: MemberId) -> Result<(), String> {
-        let vote = self.mirror().vote;
-        match vote {
-            Some(vote) if vote.committed && vote.leader_id.node_id == own => {
-                let vote = Vote { committed: false, ..vote };
-                self.save_vote(&vote).await.map_err(|error| error.to_string())
-            }
-            Some(_) | None => Ok(()),
-        }
     }
 
     /// Empties the store and rejects all further writes.
@@ -238,9 +190,7 @@ impl Store {
         let bytes = disk::to_bytes(covers)?;
         let kept = record.clone();
         self.write(|done| WriteJob::Snapshot { covers: bytes, record, done }).await?;
-        let mut mirror = self.mirror();
-        mirror.snapshot = Some((covers.clone(), kept));
-        mirror.recompute_members();
+        self.mirror().snapshot = Some((covers.clone(), kept));
         Ok(())
     }
 
@@ -279,14 +229,17 @@ impl Store {
         }
         mirror.snapshot = Some((covers.clone(), kept));
         (mirror.purged, mirror.committed, mirror.vote) = (last, last, Some(*vote));
-        mirror.recompute_members();
         Ok(())
     }
 
-    /// Everything in the log, and the last vote.
-    pub(super) fn log_and_vote(&self) -> (Vec<LogEntry>, Vote) {
-        let vote = self.mirror().vote.unwrap_or_default();
-        (self.entries(.., usize::MAX), vote)
+    /// Everything in the log.
+    pub(super) fn log(&self) -> Vec<LogEntry> {
+        self.mirror().entries(.., usize::MAX)
+    }
+
+    /// The term of the last vote; 0 before the first.
+    pub(super) fn term(&self) -> u64 {
+        self.mirror().vote.map_or(0, |vote| vote.leader_id.term)
     }
 
     /// The last entry that is known to be agreed.
@@ -318,35 +271,6 @@ impl Store {
     fn mirror(&self) -> MutexGuard<'_, CachedContent> {
         lock(&self.mirror)
     }
-
-    fn append_to_cache(
-        &self,
-        entries: impl IntoIterator<Item = LogEntry>,
-    ) -> Result<AppendedEntries, String> {
-        let mut queued = Vec::new();
-        let mut mirror = self.mirror();
-        for entry in entries {
-            let bytes = disk::to_bytes(&entry)?;
-            let index = entry.log_id.index;
-            mirror.push(entry, bytes.len());
-            queued.push((index, bytes));
-        }
-        let is_reported_early = self.own.is_some_and(|own| mirror.leads_others(own));
-        Ok(AppendedEntries { entries: queued, last: mirror.last_log_id(), is_reported_early })
-    }
-
-    fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Vec<LogEntry> {
-        let mut bytes = 0;
-        let mut entries = Vec::new();
-        for kept in self.mirror().log.range(range).map(|(_, kept)| kept) {
-            bytes += kept.bytes;
-            if bytes > bytes_max && !entries.is_empty() {
-                break;
-            }
-            entries.push(kept.entry.clone());
-        }
-        entries
-    }
 }
 
 impl StoreThread {
@@ -356,106 +280,80 @@ impl StoreThread {
     }
 }
 
-fn error(why: String, of: fn(AnyError) -> StorageIOError<MemberId>) -> StorageError {
-    of(AnyError::error(why)).into()
-}
-
-impl RaftLogReader<Types> for Store {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+impl RaftLogReader<Types> for LogReader {
+    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<LogEntry>, StorageError> {
-        Ok(self.entries(range, usize::MAX))
+    ) -> io::Result<Vec<LogEntry>> {
+        Ok(lock(&self.0).entries(range, usize::MAX))
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<LogEntry>, StorageError> {
-        Ok(self.entries(start..end, SENT_BYTES_MAX))
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
+        Ok(lock(&self.0).entries(start..end, SENT_BYTES_MAX))
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(lock(&self.0).vote)
     }
 }
 
 impl RaftLogStorage<Types> for Store {
-    type LogReader = Self;
+    type LogReader = LogReader;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let mirror = self.mirror();
         Ok(LogState { last_purged_log_id: mirror.purged, last_log_id: mirror.last_log_id() })
     }
 
-    async fn get_log_reader(&mut self) -> Self::LogReader {
-        self.clone()
+    async fn get_log_reader(&mut self) -> LogReader {
+        LogReader(self.mirror.clone())
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        let fail = |why| error(why, StorageIOError::write_vote);
-        let bytes = disk::to_bytes(vote).map_err(fail)?;
-        self.write(|done| WriteJob::Vote(bytes, done)).await.map_err(fail)?;
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let bytes = serde_json::to_vec(vote)?;
+        self.write(|done| WriteJob::Vote(bytes, done)).await.map_err(io::Error::other)?;
         self.mirror().vote = Some(*vote);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.mirror().vote)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        let fail = |why| error(why, StorageIOError::write);
-        let bytes = disk::to_bytes(&committed).map_err(fail)?;
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        let bytes = serde_json::to_vec(&committed)?;
         self.mirror().committed = committed;
-        self.queue(WriteJob::Committed(bytes)).await.map_err(fail)
+        self.queue(WriteJob::Committed(bytes)).await.map_err(io::Error::other)
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.mirror().committed)
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        flushed: LogFlushed<Types>,
-    ) -> Result<(), StorageError>
+    async fn append<I>(&mut self, new: I, flushed: IOFlushed<Types>) -> io::Result<()>
     where
-        I: IntoIterator<Item = LogEntry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        I: IntoIterator<Item = LogEntry> + Send,
+        I::IntoIter: Send,
     {
-        let fail = |why| error(why, StorageIOError::write_logs);
-        let AppendedEntries { entries, last, is_reported_early } =
-            self.append_to_cache(entries).map_err(fail)?;
-        // openraft sends entries to followers only after it considers them written locally, so the two disk writes would run
-        // in sequence. The store therefore reports the write early. In exchange, `network` holds back the acknowledgements
-        // of followers until the local write is done. Raft allows this: see section 10.2.1 of Ongaro's "Consensus: Bridging
-        // Theory and Practice".
-        let flushed = if is_reported_early {
-            flushed.log_io_completed(Ok(()));
-            None
-        } else {
-            Some(flushed)
-        };
-        self.queue(WriteJob::Append { entries, last, flushed }).await.map_err(fail)
-    }
-
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        {
-            let mut mirror = self.mirror();
-            mirror.log.split_off(&log_id.index);
-            mirror.recompute_members();
+        let mut entries = Vec::new();
+        for entry in new {
+            let (index, bytes) = (entry.log_id.index, serde_json::to_vec(&entry)?);
+            self.mirror().push(entry, bytes.len());
+            entries.push((index, bytes));
         }
-        let job = WriteJob::Truncate { from: log_id.index };
-        self.queue(job).await.map_err(|why| error(why, StorageIOError::write_logs))
+        let last = self.mirror().last_log_id();
+        self.queue(WriteJob::Append { entries, last, flushed }).await.map_err(io::Error::other)
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        let fail = |why| error(why, StorageIOError::write_logs);
-        let purged = disk::to_bytes(&log_id).map_err(fail)?;
-        let upto = log_id.index;
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let from = last.next_index();
+        self.mirror().log.split_off(&from);
+        self.queue(WriteJob::Truncate { from }).await.map_err(io::Error::other)
+    }
+
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        let (upto, purged) = (log_id.index, serde_json::to_vec(&log_id)?);
         {
             let mut mirror = self.mirror();
             mirror.log = mirror.log.split_off(&(upto + 1));
             mirror.purged = Some(log_id);
         }
-        self.queue(WriteJob::Purge { upto, purged }).await.map_err(fail)
+        self.queue(WriteJob::Purge { upto, purged }).await.map_err(io::Error::other)
     }
 }

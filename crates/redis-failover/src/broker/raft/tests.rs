@@ -5,6 +5,7 @@ mod founders;
 mod long_entries;
 mod membership;
 mod rivals;
+mod slow_answers;
 mod survivors;
 
 use std::net::SocketAddr;

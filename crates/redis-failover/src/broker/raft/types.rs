@@ -4,7 +4,6 @@
 //! has the version of everything else.
 
 use std::fmt;
-use std::io::Cursor;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,12 +11,13 @@ use std::sync::Arc;
 use failover_core::addr::Addr;
 use failover_core::node::{NodeId, Token};
 use failover_core::record::Change;
+use openraft::type_config::alias;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest, Sha256};
 
-use super::runtime::Runtime;
+use super::machine::Machine;
 
 openraft::declare_raft_types!(
     /// The types for openraft.
@@ -30,31 +30,35 @@ openraft::declare_raft_types!(
         R = (),
         NodeId = MemberId,
         Node = RaftMember,
-        Entry = openraft::Entry<Types>,
-        SnapshotData = Cursor<Vec<u8>>,
-        AsyncRuntime = Runtime,
 );
 
 /// One entry of the log.
-pub(crate) type LogEntry = openraft::Entry<Types>;
+pub(crate) type LogEntry = alias::EntryOf<Types>;
+/// A term, and the member that leads it or wants to.
+pub(crate) type LeaderId = alias::LeaderIdOf<Types>;
 /// The position of an entry in the log.
-pub(crate) type LogId = openraft::LogId<MemberId>;
+pub(crate) type LogId = alias::LogIdOf<Types>;
 /// The member that another one voted for, or follows.
-pub(crate) type Vote = openraft::Vote<MemberId>;
+pub(crate) type Vote = alias::VoteOf<Types>;
 /// The members.
-pub(crate) type Membership = openraft::Membership<MemberId, RaftMember>;
+pub(crate) type Membership = alias::MembershipOf<Types>;
 /// The members, and the position of their entry in the log.
-pub(crate) type StoredMembership = openraft::StoredMembership<MemberId, RaftMember>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
 /// The state of Raft on this member.
-pub(super) type MemberMetrics = openraft::RaftMetrics<MemberId, RaftMember>;
+pub(super) type MemberMetrics = openraft::RaftMetrics<Types>;
 /// A request for a vote.
-pub(crate) type VoteRequest = openraft::raft::VoteRequest<MemberId>;
+pub(crate) type VoteRequest = openraft::raft::VoteRequest<Types>;
+/// The record as JSON, up to an entry of the log.
+pub(crate) type Snapshot = alias::SnapshotOf<Types, Arc<[u8]>>;
 /// The last entry and the members in a snapshot.
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<MemberId, RaftMember>;
-/// An error of the store. It ends Raft.
-pub(crate) type StorageError = openraft::StorageError<MemberId>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 /// A running member.
-pub(crate) type Raft = openraft::Raft<Types>;
+pub(crate) type Raft = openraft::Raft<Types, Machine>;
+
+/// The position of the entry with this index, which this member wrote as the leader of this term.
+pub(crate) fn log_id(term: u64, leader: MemberId, index: u64) -> LogId {
+    LogId::new(LeaderId { term, node_id: leader }, index)
+}
 
 /// The number of a member: made from its address, or random if it was invited or lost its store.
 ///
@@ -224,6 +228,12 @@ impl<'de> Deserialize<'de> for Changes {
 pub(crate) struct Batch {
     /// Shared, since an entry is read once per follower.
     pub(crate) proposals: Arc<[Proposal]>,
+}
+
+impl fmt::Display for Batch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} proposals", self.proposals.len())
+    }
 }
 
 /// The version is a field and not an enum tag. To find a tag, serde would first buffer all other fields, for every entry

@@ -2,7 +2,7 @@ use failover_core::addr::Addr;
 use failover_core::event::ProposalId;
 use failover_core::node::{GroupName, Token};
 use failover_core::record::{Change, GroupEntry, Revision};
-use openraft::CommittedLeaderId;
+use openraft::storage::RaftLogStorageExt;
 use tempfile::TempDir;
 
 use super::*;
@@ -52,7 +52,7 @@ fn go_live(machine: &Machine, applied: &Applied, events: &mut mpsc::Receiver<Eve
 
 fn entry(term: u64, index: u64, proposals: Vec<Proposal>) -> LogEntry {
     LogEntry {
-        log_id: LogId::new(CommittedLeaderId::new(term, 7.into()), index),
+        log_id: log_id(term, 7.into(), index),
         payload: EntryPayload::Normal(Batch { proposals: proposals.into() }),
     }
 }
@@ -60,7 +60,7 @@ fn entry(term: u64, index: u64, proposals: Vec<Proposal>) -> LogEntry {
 #[tokio::test]
 async fn outcomes_are_reported_in_order_and_only_own_proposals_have_an_id() {
     let dir = TempDir::new().expect("directory");
-    let (mut machine, applied, mut events) = open(&dir);
+    let (machine, applied, mut events) = open(&dir);
     go_live(&machine, &applied, &mut events);
     let proposals = vec![
         proposal(OWN, 1, 5, vec![change("a", 0)]),
@@ -69,7 +69,7 @@ async fn outcomes_are_reported_in_order_and_only_own_proposals_have_an_id() {
         proposal(ProcessRun(2), 2, 5, vec![change("a", 0)]),
         proposal(OWN, 3, 4, vec![change("c", 0)]),
     ];
-    machine.apply([entry(5, 1, proposals)]).await.expect("apply");
+    machine.apply_entries([entry(5, 1, proposals)]).await;
     let mut next = || events.try_recv().expect("told");
     let committed = |id: Option<u64>, name| Event::Committed {
         id: id.map(ProposalId::Fleet),
@@ -90,18 +90,12 @@ async fn outcomes_are_reported_in_order_and_only_own_proposals_have_an_id() {
 #[tokio::test]
 async fn entries_applied_at_the_start_are_reported_as_one_record() {
     let dir = TempDir::new().expect("directory");
-    let (mut machine, applied, mut events) = open(&dir);
-    machine
-        .apply([entry(1, 1, vec![proposal(OWN, 1, 1, vec![change("a", 0)])])])
-        .await
-        .expect("apply");
+    let (machine, applied, mut events) = open(&dir);
+    machine.apply_entries([entry(1, 1, vec![proposal(OWN, 1, 1, vec![change("a", 0)])])]).await;
     let record = go_live(&machine, &applied, &mut events);
     assert_eq!(record.len(), 1);
     assert!(events.try_recv().is_err());
-    machine
-        .apply([entry(1, 2, vec![proposal(OWN, 2, 1, vec![change("b", 0)])])])
-        .await
-        .expect("apply");
+    machine.apply_entries([entry(1, 2, vec![proposal(OWN, 2, 1, vec![change("b", 0)])])]).await;
     assert!(events.try_recv().is_ok());
 }
 
@@ -109,10 +103,7 @@ async fn entries_applied_at_the_start_are_reported_as_one_record() {
 async fn a_snapshot_restores_the_record_on_another_member_and_after_a_restart() {
     let dir = TempDir::new().expect("directory");
     let (mut machine, applied, mut events) = open(&dir);
-    machine
-        .apply([entry(1, 1, vec![proposal(OWN, 1, 1, vec![change("a", 0)])])])
-        .await
-        .expect("apply");
+    machine.apply_entries([entry(1, 1, vec![proposal(OWN, 1, 1, vec![change("a", 0)])])]).await;
     let record = go_live(&machine, &applied, &mut events);
     let built = machine.get_snapshot_builder().await.build_snapshot().await.expect("build");
 
@@ -136,8 +127,21 @@ async fn a_snapshot_restores_the_record_on_another_member_and_after_a_restart() 
 async fn an_invalid_snapshot_changes_nothing() {
     let dir = TempDir::new().expect("directory");
     let (mut machine, applied, mut events) = open(&dir);
-    let garbage = Box::new(Cursor::new(b"{}".to_vec()));
+    let garbage = (*b"{}").into();
     let error = machine.install_snapshot(&SnapshotMeta::default(), garbage).await;
     assert!(error.expect_err("garbage").to_string().contains("cannot be read"));
     assert!(go_live(&machine, &applied, &mut events).is_empty());
+}
+
+#[tokio::test]
+async fn the_first_entry_is_agreed_under_one_id_whichever_founder_wrote_it() {
+    let mut agreed = Vec::new();
+    for founder in [7, 8] {
+        let dir = TempDir::new().expect("directory");
+        let Opened { mut store, .. } = Store::open(dir.path(), &addr()).expect("open");
+        let first = LogEntry { log_id: log_id(0, founder.into(), 0), payload: EntryPayload::Blank };
+        store.blocking_append([first]).await.expect("append");
+        agreed.push(replay(&store).expect("replay").last.expect("it counts as agreed"));
+    }
+    assert_eq!(agreed[0], agreed[1]);
 }

@@ -48,10 +48,11 @@ impl DiskLag {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::broker::raft::types::log_id;
 
     #[test]
     fn a_follower_is_far_ahead_if_it_was_much_faster_and_until_the_leader_has_the_entry() {
-        let (at, entry) = (Time::from_millis, |index| LogId { index, ..LogId::default() });
+        let (at, entry) = (Time::from_millis, |index| log_id(1, 7.into(), index));
         let (lag, quick, slow) = (DiskLag::default(), MemberId::from(1), MemberId::from(2));
         let written = Some(entry(4));
         lag.record_stored(quick, entry(4), (at(0), at(0)), written);

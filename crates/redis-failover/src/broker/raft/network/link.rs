@@ -1,58 +1,42 @@
 //! Sends messages of Raft to one member.
 
-#![expect(clippy::result_large_err, reason = "the traits of openraft prescribe these errors")]
-
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::node::Token;
 use failover_core::time::Time;
-use openraft::error::{
-    Infallible, InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable,
-};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteResponse,
 };
-use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
-use super::{Network, accepts_leader};
-use crate::broker::raft::message::{MemberAnswer, MemberCall, RaftCall, RaftReply, Rpc};
-use crate::broker::raft::types::{LogId, MemberId, RaftMember, Types, Vote, VoteRequest};
+use super::Network;
+use super::snapshot::chunks;
+use crate::broker::raft::message::{
+    AppendReply, MemberAnswer, MemberCall, RaftCall, RaftReply, Rpc,
+};
+use crate::broker::raft::types::{
+    MemberId, RaftMember, Snapshot, Types, Vote, VoteRequest, random,
+};
 use crate::peers::Lane;
 
 /// Pause after a member could not be reached.
 const BACKOFF: Duration = Duration::from_millis(50);
-/// Maximum time for a member to read entries or a request for its vote, and to write the result.
+/// Maximum time for a member to read entries, a chunk of a snapshot or a request for its vote, and to write the result.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-type RaftCallError<E> = RPCError<MemberId, RaftMember, RaftError<MemberId, E>>;
-type Appended = Result<AppendEntriesResponse<MemberId>, RaftCallError<Infallible>>;
+type Called<T> = Result<T, RPCError<Types>>;
 
 /// The connection to one member.
+#[derive(Clone)]
 pub(crate) struct MemberLink {
     network: Network,
     to: MemberId,
     addr: Addr,
-    sending: Option<Sending>,
-}
-
-/// Entries that were sent to a member and are not answered yet.
-struct Sending {
-    vote: Vote,
-    after: Option<LogId>,
-    last: LogId,
-    answer: JoinHandle<Appended>,
-}
-
-impl Sending {
-    /// Whether these entries are the first ones of this request, or all of them.
-    fn is_prefix_of(&self, request: &AppendEntriesRequest<Types>) -> bool {
-        self.vote == request.vote
-            && self.after == request.prev_log_id
-            && request.entries.last().is_some_and(|last| self.last <= last.log_id)
-    }
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -63,38 +47,26 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-fn unreachable<E: std::error::Error>(why: String) -> RaftCallError<E> {
-    RPCError::Unreachable(Unreachable::new(&std::io::Error::other(why)))
+fn unreachable(why: String) -> RPCError<Types> {
+    RPCError::Unreachable(Unreachable::from_string(why))
 }
 
-fn refused<E: std::error::Error>(why: String) -> RaftCallError<E> {
-    RPCError::Network(NetworkError::new(&std::io::Error::other(why)))
-}
-
-/// The result, also if the task has panicked.
-async fn wait_for_answer(answer: &mut JoinHandle<Appended>) -> Appended {
-    match answer.await {
-        Ok(reply) => reply,
-        Err(error) => Err(unreachable(error.to_string())),
-    }
+fn refused(why: String) -> RPCError<Types> {
+    RPCError::Network(NetworkError::from_string(why))
 }
 
 impl MemberLink {
     pub(crate) fn new(network: Network, to: MemberId, addr: Addr) -> Self {
-        Self { network, to, addr, sending: None }
+        Self { network, to, addr }
     }
 
     /// Whether the member answers that it has no leader.
     pub(crate) async fn is_leaderless(&self) -> bool {
-        let reply = self.call::<Infallible>(Rpc::PreVote, WRITE_TIMEOUT).await;
+        let reply = self.call(Rpc::PreVote, WRITE_TIMEOUT).await;
         matches!(reply, Ok(RaftReply::PreVote { has_leader: false }))
     }
 
-    async fn call<E: std::error::Error>(
-        &self,
-        rpc: Rpc,
-        limit: Duration,
-    ) -> Result<RaftReply, RaftCallError<E>> {
+    async fn call(&self, rpc: Rpc, limit: Duration) -> Called<RaftReply> {
         let Network { own, cluster, peers, clock, contacts, lease, .. } = &self.network;
         let leads = match &rpc {
             Rpc::Append(request) => {
@@ -142,65 +114,86 @@ impl MemberLink {
         }
     }
 
-    /// Sends a request in a task of its own. openraft stops waiting after the time of a heartbeat, but the lease also
-    /// counts late answers.
-    fn send(&self, request: AppendEntriesRequest<Types>) -> JoinHandle<Appended> {
-        let link = Self::new(self.network.clone(), self.to, self.addr.clone());
-        let limit =
-            if request.entries.is_empty() { link.network.election_max } else { WRITE_TIMEOUT };
-        tokio::spawn(async move {
-            let term = request.vote.leader_id.term;
-            // A follower that has these entries also has all earlier ones. No later entry may be counted.
-            let last =
-                request.entries.last().map_or(request.prev_log_id, |entry| Some(entry.log_id));
-            let sent = link.network.clock.now();
-            let reply = link.call(Rpc::Append(request), limit).await?;
-            let RaftReply::Append { reply, keeps_ms } = reply else {
-                return Err(link.unexpected_answer());
-            };
-            if accepts_leader(&reply) {
-                link.extend_lease(term, sent, Duration::from_millis(keeps_ms));
-            } else {
-                // Drop the lease before Raft receives the reply, follows the other node, and perhaps votes for it.
-                link.network.lease.discard_acks(link.network.clock.now());
+    /// Sends entries, or a heartbeat if there are none.
+    async fn append(&self, request: AppendEntriesRequest<Types>) -> Called<AppendResult<Types>> {
+        let Network { clock, lease, disk_lag, election_max, .. } = &self.network;
+        let limit = if request.entries.is_empty() { *election_max } else { WRITE_TIMEOUT };
+        let (term, before) = (request.vote.leader_id.term, request.prev_log_id);
+        // A follower that has these entries also has all earlier ones. No later entry may be counted.
+        let last = request.last_log_id();
+        let sent = clock.now();
+        let RaftReply::Append { reply, keeps_ms } = self.call(Rpc::Append(request), limit).await?
+        else {
+            return Err(self.unexpected_answer());
+        };
+        if reply.accepts_leader() {
+            self.extend_lease(term, sent, Duration::from_millis(keeps_ms));
+        } else {
+            // Drop the lease before Raft receives the reply, follows the other node, and perhaps votes for it.
+            lease.discard_acks(clock.now());
+        }
+        match reply {
+            AppendReply::Success => {
+                // Raft would let the followers agree without this disk. But the directory of the last leader must have all
+                // that was agreed (see `copy`), and a node that cannot write should not lead (see `disk_lag`).
+                let mut written = self.network.written.clone();
+                if let Some(last) = last {
+                    let own = *written.borrow();
+                    disk_lag.record_stored(self.to, last, (sent, clock.now()), own);
+                }
+                if written.wait_for(|written| *written >= last).await.is_err() {
+                    return Err(unreachable("this node is stopping".to_owned()));
+                }
+                Ok(Ok(last))
             }
-            // Raft regards these entries as written on this disk (see `store`), and would count them as agreed.
-            let mut written = link.network.written.clone();
-            if let (AppendEntriesResponse::Success, Some(last)) = (&reply, last) {
-                let (times, own) = ((sent, link.network.clock.now()), *written.borrow());
-                link.network.disk_lag.record_stored(link.to, last, times, own);
+            AppendReply::Conflict => {
+                let log_id = before.ok_or_else(|| self.unexpected_answer())?;
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
-            if written.wait_for(|written| *written >= last).await.is_err() {
-                return Err(unreachable("this node is stopping".to_owned()));
-            }
-            Ok(reply)
-        })
+            AppendReply::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote))),
+        }
     }
 
-    /// Sends entries, or continues to wait for an earlier answer. openraft repeats the request after the time of each
-    /// heartbeat. Sending a long entry again and again would keep both sides so busy that it never arrives in time.
-    async fn append(&mut self, request: AppendEntriesRequest<Types>, last: LogId) -> Appended {
-        let sending = match self.sending.take().filter(|sending| sending.is_prefix_of(&request)) {
-            Some(sending) => {
-                // The member may be busy with the entries. This tells it that its leader is still there.
-                drop(self.send(AppendEntriesRequest { entries: Vec::new(), ..request }));
-                sending
+    /// Sends a heartbeat, and repeats it after each interval until it is answered. openraft sends the next one only after the
+    /// answer, and the lease would have gaps if that takes half of the election time-out.
+    async fn heartbeat(&self, request: AppendEntriesRequest<Types>) -> Called<AppendResult<Types>> {
+        let term = request.vote.leader_id.term;
+        let mut first = pin!(self.append(request.clone()));
+        loop {
+            if let Ok(answer) = timeout(self.network.heartbeat, &mut first).await {
+                return answer;
             }
-            None => {
-                let (vote, after) = (request.vote, request.prev_log_id);
-                Sending { vote, after, last, answer: self.send(request) }
+            if self.network.lease.leads(term) && !self.network.gives_way(term) {
+                let (link, request) = (self.clone(), request.clone());
+                tokio::spawn(async move { link.append(request).await.is_ok() });
             }
-        };
-        // It is kept when openraft stops waiting.
-        let sending = self.sending.insert(sending);
-        let (reply, sent) = (wait_for_answer(&mut sending.answer).await, sending.last);
-        self.sending = None;
-        match reply {
-            Ok(AppendEntriesResponse::Success) if sent != last => {
-                Ok(AppendEntriesResponse::PartialSuccess(Some(sent)))
-            }
-            reply => reply,
         }
+    }
+
+    /// Sends the chunks of a snapshot, until the member has all of them or knows a later leader.
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: Snapshot,
+    ) -> Called<SnapshotResponse<Types>> {
+        let mut answer = SnapshotResponse::new(vote);
+        for chunk in chunks(vote, &snapshot, random().map_err(unreachable)?) {
+            answer = match self.call(Rpc::Snapshot(chunk), WRITE_TIMEOUT).await? {
+                RaftReply::Snapshot(Ok(answer)) => answer,
+                RaftReply::Snapshot(Err(why)) => {
+                    let addr = &self.addr;
+                    return Err(unreachable(format!("the node {addr} refused a snapshot: {why}")));
+                }
+                RaftReply::Append { .. }
+                | RaftReply::PreVote { .. }
+                | RaftReply::Vote(_)
+                | RaftReply::Refused(_) => return Err(self.unexpected_answer()),
+            };
+            if answer.vote > vote {
+                break;
+            }
+        }
+        Ok(answer)
     }
 
     /// Extends the lease: the member follows this node for a while. If it does so for a shorter time than this node
@@ -221,40 +214,39 @@ impl MemberLink {
         }
     }
 
-    fn unexpected_answer<E: std::error::Error>(&self) -> RaftCallError<E> {
+    fn unexpected_answer(&self) -> RPCError<Types> {
         refused(format!("the node {} sent an unexpected answer", self.addr))
     }
 }
 
-impl RaftNetwork<Types> for MemberLink {
+impl RaftNetworkV2<Types> for MemberLink {
+    type SnapshotData = Arc<[u8]>;
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Appended {
+    ) -> Called<AppendResult<Types>> {
         if self.network.gives_way(request.vote.leader_id.term) {
             return Err(unreachable("this node has given way".to_owned()));
         }
-        if let Some(last) = request.entries.last().map(|entry| entry.log_id) {
-            return self.append(request, last).await;
+        if request.entries.is_empty() {
+            self.heartbeat(request).await
+        } else {
+            self.append(request).await
         }
-        wait_for_answer(&mut self.send(request)).await
     }
 
-    async fn install_snapshot(
+    async fn full_snapshot(
         &mut self,
-        request: InstallSnapshotRequest<Types>,
-        option: RPCOption,
-    ) -> Result<InstallSnapshotResponse<MemberId>, RaftCallError<InstallSnapshotError>> {
-        match self.call(Rpc::Snapshot(request.into()), option.hard_ttl()).await? {
-            RaftReply::Snapshot(Ok(reply)) => Ok(reply),
-            RaftReply::Snapshot(Err(error)) => {
-                Err(RPCError::RemoteError(RemoteError::new(self.to, RaftError::APIError(error))))
-            }
-            RaftReply::Append { .. }
-            | RaftReply::PreVote { .. }
-            | RaftReply::Vote(_)
-            | RaftReply::Refused(_) => Err(self.unexpected_answer()),
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        tokio::select! {
+            closed = cancel => Err(closed.into()),
+            sent = self.send_snapshot(vote, snapshot) => Ok(sent?),
         }
     }
 
@@ -262,8 +254,7 @@ impl RaftNetwork<Types> for MemberLink {
         &mut self,
         request: VoteRequest,
         _option: RPCOption,
-    ) -> Result<VoteResponse<MemberId>, RaftCallError<Infallible>> {
-        // The time-out of openraft is shorter, but counts only while this node is not paused.
+    ) -> Called<VoteResponse<Types>> {
         match self.call(Rpc::Vote(request), WRITE_TIMEOUT).await? {
             RaftReply::Vote(reply) => Ok(reply),
             RaftReply::Append { .. }
@@ -273,8 +264,8 @@ impl RaftNetwork<Types> for MemberLink {
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(BACKOFF))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(BACKOFF)))
     }
 }
 
@@ -289,9 +280,9 @@ mod tests {
 
     use super::*;
     use crate::broker::raft::lease::Lease;
-    use crate::broker::raft::network::{Contacts, DiskLag};
+    use crate::broker::raft::network::{Contacts, DiskLag, IncomingSnapshot};
     use crate::broker::raft::store::Written;
-    use crate::broker::raft::types::LogEntry;
+    use crate::broker::raft::types::{LogEntry, LogId};
     use crate::clock::Clock;
     use crate::peers::Peers;
     use crate::resolve::Resolver;
@@ -310,8 +301,10 @@ mod tests {
             contacts: Contacts::default(),
             written,
             disk_lag: DiskLag::default(),
-            leads_from_term: std::sync::Arc::default(),
-            abandoned_term: std::sync::Arc::default(),
+            incoming: IncomingSnapshot::default(),
+            leads_from_term: Arc::default(),
+            abandoned_term: Arc::default(),
+            heartbeat: Duration::from_millis(10),
             election_max: ELECTION_MAX,
         }
     }
@@ -322,7 +315,7 @@ mod tests {
         for (keeps_ms, holds) in [(8000, true), (60_000, true), (7900, true), (300, false)] {
             let network = network(watch::channel(None).1);
             let voters: BTreeSet<MemberId> = [1, 2, 3].map(MemberId::from).into();
-            network.lease.set_voters(&Membership::new(vec![voters], ()));
+            network.lease.set_voters(&Membership::new_with_defaults(vec![voters], []));
             network.lease.start_leading(1.into(), 5);
             let link = MemberLink::new(network.clone(), 2.into(), addr.clone());
             link.extend_lease(5, network.clock.now(), Duration::from_millis(keeps_ms));
@@ -352,7 +345,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_followers_acknowledgement_counts_only_when_the_local_disk_has_the_entry() {
-        let reply = RaftReply::Append { reply: AppendEntriesResponse::Success, keeps_ms: 8000 };
+        let reply = RaftReply::Append { reply: AppendReply::Success, keeps_ms: 8000 };
         let addr = node_that_answers(&MemberAnswer::Raft(reply)).await;
         let (disk, written) = watch::channel(None);
         let network = network(written);
@@ -371,6 +364,6 @@ mod tests {
         }
         assert!(futures_util::poll!(appended.as_mut()).is_pending(), "only the other one has it");
         disk.send_replace(Some(last));
-        assert!(matches!(appended.await, Ok(AppendEntriesResponse::Success)));
+        assert_eq!(appended.await, Ok(Ok(Some(last))));
     }
 }

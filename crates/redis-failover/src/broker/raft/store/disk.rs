@@ -198,7 +198,6 @@ impl StoreFiles<'_> {
             }
             mirror.push(entry, bytes.len());
         }
-        mirror.recompute_members();
         Ok((meta, mirror))
     }
 

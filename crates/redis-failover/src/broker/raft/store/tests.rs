@@ -1,23 +1,23 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 
-use openraft::CommittedLeaderId;
 use openraft::storage::RaftLogStorageExt;
-use openraft::testing::{StoreBuilder, Suite};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{EntryPayload, StorageError};
 use tempfile::TempDir;
 
 use super::file::{StoreChange, StoreContent, ValueName};
 use super::*;
 use crate::broker::raft::machine::Machine;
 use crate::broker::raft::propose::OpenProposals;
-use crate::broker::raft::types::{ProcessRun, StoredMembership};
+use crate::broker::raft::types::{self, MemberId, ProcessRun};
 
 fn addr() -> Addr {
     "127.0.0.1:12000".parse().expect("address")
 }
 
 fn log_id(index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(1, 7.into()), index)
+    types::log_id(1, 7.into(), index)
 }
 
 fn entry(index: u64) -> LogEntry {
@@ -53,7 +53,7 @@ fn file(dir: &TempDir) -> PathBuf {
 struct Conformance;
 
 impl StoreBuilder<Types, Store, Machine, TempDir> for Conformance {
-    async fn build(&self) -> Result<(TempDir, Store, Machine), StorageError> {
+    async fn build(&self) -> Result<(TempDir, Store, Machine), StorageError<Types>> {
         let dir = TempDir::new().expect("directory");
         let store = open(dir.path()).store;
         let (to_driver, _) = mpsc::channel(1);
@@ -64,9 +64,9 @@ impl StoreBuilder<Types, Store, Machine, TempDir> for Conformance {
     }
 }
 
-#[test]
-fn conforms_to_what_raft_expects() {
-    Suite::test_all(Conformance).expect("conformance");
+#[tokio::test]
+async fn conforms_to_what_raft_expects() {
+    Suite::test_all(Conformance).await.expect("conformance");
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn keeps_everything_when_it_is_opened_again() {
     let vote = Vote::new(3, 7.into());
     store.save_vote(&vote).await.expect("vote");
     store.blocking_append((0..10).map(entry)).await.expect("append");
-    store.truncate(log_id(8)).await.expect("truncate");
+    store.truncate_after(Some(log_id(7))).await.expect("truncate");
     let covers = SnapshotMeta { last_log_id: Some(log_id(4)), ..SnapshotMeta::default() };
     store.save_snapshot(&covers, (*b"{}").into()).await.expect("snapshot");
     store.purge(log_id(2)).await.expect("purge");
@@ -93,12 +93,12 @@ async fn keeps_everything_when_it_is_opened_again() {
 
     let Opened { mut store, meta: read, .. } = open(dir.path());
     assert_eq!(read, meta);
-    assert_eq!(store.read_vote().await.expect("vote"), Some(vote));
+    assert_eq!(store.get_log_reader().await.read_vote().await.expect("vote"), Some(vote));
     assert_eq!(store.read_committed().await.expect("committed"), Some(log_id(6)));
     let state = store.get_log_state().await.expect("state");
     assert_eq!(state.last_purged_log_id, Some(log_id(2)));
     assert_eq!(state.last_log_id, Some(log_id(7)));
-    let entries = store.try_get_log_entries(..).await.expect("entries");
+    let entries = store.get_log_reader().await.try_get_log_entries(..).await.expect("entries");
     let indexes: Vec<u64> = entries.iter().map(|entry| entry.log_id.index).collect();
     assert_eq!(indexes, [3, 4, 5, 6, 7]);
     assert_eq!(store.snapshot().expect("snapshot"), (covers, (*b"{}").into()));
@@ -116,7 +116,10 @@ async fn acknowledged_writes_survive_a_kill() {
     fs::copy(file(&dir), file(&after)).expect("copy");
     let Opened { mut store, .. } = open(after.path());
     assert_eq!(store.get_log_state().await.expect("state").last_log_id, Some(log_id(49)));
-    assert_eq!(store.read_vote().await.expect("vote"), Some(Vote::new(2, 7.into())));
+    assert_eq!(
+        store.get_log_reader().await.read_vote().await.expect("vote"),
+        Some(Vote::new(2, 7.into()))
+    );
 }
 
 #[tokio::test]
@@ -172,11 +175,17 @@ async fn a_batch_for_a_follower_is_limited_in_bytes() {
     for kept in store.mirror().log.values_mut() {
         kept.bytes = SENT_BYTES_MAX / 2;
     }
-    assert_eq!(store.limited_get_log_entries(0, 3).await.expect("entries").len(), 2);
+    assert_eq!(
+        store.get_log_reader().await.limited_get_log_entries(0, 3).await.expect("entries").len(),
+        2
+    );
     for kept in store.mirror().log.values_mut() {
         kept.bytes = SENT_BYTES_MAX * 2;
     }
-    assert_eq!(store.limited_get_log_entries(0, 3).await.expect("entries").len(), 1);
+    assert_eq!(
+        store.get_log_reader().await.limited_get_log_entries(0, 3).await.expect("entries").len(),
+        1
+    );
 }
 
 #[tokio::test]
@@ -277,87 +286,29 @@ async fn a_full_disk_fails_the_store_permanently_with_a_reason() {
     );
     // The content of the file is now unknown, so all further writes fail.
     assert!(store.save_vote(&Vote::new(9, 7.into())).await.is_err());
-    assert_eq!(store.read_vote().await.expect("vote"), None);
-}
-
-/// A store whose member leads under term 1, with these voters.
-async fn leading(dir: &TempDir, voters: &[u64]) -> (Store, StoreThread) {
-    let own = MemberId::from(7);
-    let Opened { store, thread, .. } = open(dir.path());
-    let mut store = store.for_member(own);
-    let vote = Vote { committed: true, ..Vote::new(1, own) };
-    store.save_vote(&vote).await.expect("vote");
-    let voters: BTreeSet<MemberId> = voters.iter().copied().map(MemberId::from).collect();
-    let payload = EntryPayload::Membership(Membership::new(vec![voters], ()));
-    store.blocking_append([LogEntry { log_id: log_id(0), payload }]).await.expect("append");
-    (store, thread)
-}
-
-#[tokio::test]
-async fn a_leader_waits_for_its_disk_only_when_it_is_the_only_voter() {
-    let others = TempDir::new().expect("directory");
-    let alone = TempDir::new().expect("directory");
-    for (dir, voters, ahead) in [(&others, &[7, 8, 9][..], true), (&alone, &[7][..], false)] {
-        let (store, _thread) = leading(dir, voters).await;
-        assert_eq!(
-            store.append_to_cache([entry(1)]).expect("take").is_reported_early,
-            ahead,
-            "{voters:?}"
-        );
-        // A follower must have an entry on disk before it acknowledges the entry.
-        let stranger = store.for_member(8.into());
-        assert!(!stranger.append_to_cache([entry(2)]).expect("take").is_reported_early);
-        let plain = Store { own: None, ..store };
-        assert!(!plain.append_to_cache([entry(3)]).expect("take").is_reported_early);
-    }
-    // A member that will be the only voter once the membership change is complete.
-    let dir = TempDir::new().expect("directory");
-    let (store, _thread) = leading(&dir, &[7, 8]).await;
-    let configs = vec![BTreeSet::from([7.into(), 8.into()]), BTreeSet::from([7.into()])];
-    let payload = EntryPayload::Membership(Membership::new(configs, ()));
-    assert!(
-        !store
-            .append_to_cache([LogEntry { log_id: log_id(1), payload }])
-            .expect("take")
-            .is_reported_early
-    );
-}
-
-#[tokio::test]
-async fn the_members_are_known_after_a_snapshot_replaced_the_entries() {
-    let dir = TempDir::new().expect("directory");
-    let (mut store, thread) = leading(&dir, &[7, 8]).await;
-    let voters = |store: &Store| {
-        let members = store.mirror().members.clone();
-        members.map_or(0, |members| members.voter_ids().count())
-    };
-    let alone = Membership::new(vec![BTreeSet::from([7.into()])], ());
-    let payload = EntryPayload::Membership(alone.clone());
-    store.blocking_append([LogEntry { log_id: log_id(1), payload }]).await.expect("append");
-    assert_eq!(voters(&store), 1);
-    store.truncate(log_id(1)).await.expect("truncate");
-    assert_eq!(voters(&store), 2);
-    store.purge(log_id(0)).await.expect("purge");
-    let last_membership = StoredMembership::new(Some(log_id(5)), alone);
-    let covers =
-        SnapshotMeta { last_log_id: Some(log_id(5)), last_membership, ..SnapshotMeta::default() };
-    store.save_snapshot(&covers, (*b"{}").into()).await.expect("snapshot");
-    assert_eq!(voters(&store), 1);
-    drop(store);
-    thread.join().await;
-    assert_eq!(voters(&open(dir.path()).store), 1);
+    assert_eq!(store.get_log_reader().await.read_vote().await.expect("vote"), None);
 }
 
 #[tokio::test]
 async fn the_store_reports_the_last_entry_on_disk() {
     let dir = TempDir::new().expect("directory");
-    let (mut store, _thread) = leading(&dir, &[7, 8]).await;
+    let Opened { mut store, .. } = open(dir.path());
     let mut written = store.written();
-    for index in 1..20 {
+    for index in 0..20 {
         store.blocking_append([entry(index)]).await.expect("append");
         let last = Some(log_id(index));
         written.wait_for(|written| *written >= last).await.expect("the store is open");
     }
     drop(store);
     assert!(written.wait_for(|written| *written >= Some(log_id(20))).await.is_err());
+}
+
+#[tokio::test]
+async fn a_reader_does_not_keep_the_store_open() {
+    let dir = TempDir::new().expect("directory");
+    let Opened { mut store, thread, .. } = open(dir.path());
+    let _reader = store.get_log_reader().await;
+    drop(store);
+    let closed = tokio::time::timeout(std::time::Duration::from_secs(20), thread.join()).await;
+    assert!(closed.is_ok());
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use openraft::storage::LogFlushed;
+use openraft::storage::IOFlushed;
 use rustix::io::Errno;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
@@ -16,7 +16,7 @@ use super::disk::StoreLock;
 use super::file::{StoreChange, StoreFile, ValueName};
 use crate::broker::raft::types::{LogId, Types};
 
-/// Maximum number of waiting jobs. There are usually only a few, because Raft waits for its writes.
+/// Maximum number of waiting jobs. Raft waits when there are more.
 pub(super) const JOBS_MAX: usize = 256;
 
 /// After this time without a job, the last committed entry is noted on disk. Otherwise a node that is killed days later would
@@ -36,8 +36,7 @@ pub(super) enum WriteJob {
     Append {
         entries: Vec<(u64, Vec<u8>)>,
         last: Option<LogId>,
-        /// The callback of Raft, if it waits for this.
-        flushed: Option<LogFlushed<Types>>,
+        flushed: IOFlushed<Types>,
     },
     /// Removes the entries from this index on.
     Truncate {
@@ -249,11 +248,7 @@ impl WriteJob {
     /// Reports the result, if the caller still waits for it.
     fn end(self, written: Result<(), String>) {
         match self {
-            Self::Append { flushed, .. } => {
-                if let Some(flushed) = flushed {
-                    flushed.log_io_completed(written.map_err(io::Error::other));
-                }
-            }
+            Self::Append { flushed, .. } => flushed.io_completed(written.map_err(io::Error::other)),
             Self::Vote(_, done)
             | Self::Meta(_, done)
             | Self::Snapshot { done, .. }

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use failover_core::node::Token;
+use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
-use openraft::{CommittedLeaderId, EntryPayload, Membership};
 
 use super::super::store::Opened;
-use super::super::types::{Batch, Changes, LogEntry, LogId, Proposal, RaftMember, Vote};
+use super::super::types::{
+    Batch, Changes, LogEntry, Membership, Proposal, RaftMember, Vote, log_id,
+};
 use super::*;
 
 /// Writes the store of one of five members. Each log entry is given as a group, a term and a leader.
@@ -28,9 +30,11 @@ async fn write(
         .iter()
         .map(|addr| (MemberId::first(addr), RaftMember { addr: addr.clone() }))
         .collect();
-    let membership = Membership::new(vec![members.keys().copied().collect()], members);
-    let mut entries =
-        vec![LogEntry { log_id: LogId::default(), payload: EntryPayload::Membership(membership) }];
+    let membership = Membership::from(members);
+    let mut entries = vec![LogEntry {
+        log_id: log_id(0, id(0), 0),
+        payload: EntryPayload::Membership(membership),
+    }];
     for (index, (name, term, leader)) in (1..).zip(groups) {
         let proposal = Proposal {
             origin: ProcessRun(1),
@@ -39,7 +43,7 @@ async fn write(
             changes: Changes::new(vec![change(name, 0)]).expect("as JSON"),
         };
         entries.push(LogEntry {
-            log_id: LogId::new(CommittedLeaderId::new(*term, id(*leader)), index),
+            log_id: log_id(*term, id(*leader), index),
             payload: EntryPayload::Normal(Batch { proposals: [proposal].into() }),
         });
     }
