@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, watch};
 use super::propose::OpenProposals;
 use super::store::Store;
 use super::types::{
-    LogEntry, LogId, MemberId, ProcessRun, Proposal, Snapshot, SnapshotMeta, StoredMembership,
+    LogEntry, LogId, MemberId, ProcessRun, Proposal, RaftSnapshot, SnapshotMeta, StoredMembership,
     Types, log_id,
 };
 use crate::mutex::lock;
@@ -277,8 +277,8 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        Ok(self.store.snapshot().map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
+        Ok(self.store.snapshot().map(|(meta, snapshot)| RaftSnapshot { meta, snapshot }))
     }
 }
 
@@ -292,13 +292,13 @@ pub(crate) struct SnapshotMaker {
 impl RaftSnapshotBuilder<Types> for SnapshotMaker {
     type SnapshotData = Arc<[u8]>;
 
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let record = self.record.take().unwrap_or_default();
         // The record of thousands of groups takes too long for a thread of the runtime.
         let encode = move || serde_json::to_vec(&record).map(Arc::<[u8]>::from);
         let bytes = tokio::task::spawn_blocking(encode).await??;
         self.store.save_snapshot(&self.covers, bytes.clone()).await.map_err(io::Error::other)?;
-        Ok(Snapshot { meta: self.covers.clone(), snapshot: bytes })
+        Ok(RaftSnapshot { meta: self.covers.clone(), snapshot: bytes })
     }
 }
 

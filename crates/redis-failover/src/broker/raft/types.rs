@@ -49,7 +49,7 @@ pub(super) type MemberMetrics = openraft::RaftMetrics<Types>;
 /// A request for a vote.
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<Types>;
 /// The record as JSON, up to an entry of the log.
-pub(crate) type Snapshot = alias::SnapshotOf<Types, Arc<[u8]>>;
+pub(crate) type RaftSnapshot = alias::SnapshotOf<Types, Arc<[u8]>>;
 /// The last entry and the members in a snapshot.
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 /// A running member.

@@ -20,7 +20,7 @@ use crate::broker::raft::message::{
     AppendReply, MemberAnswer, MemberCall, RaftCall, RaftReply, Rpc,
 };
 use crate::broker::raft::types::{
-    MemberId, RaftMember, Snapshot, Types, Vote, VoteRequest, random,
+    MemberId, RaftMember, RaftSnapshot, Types, Vote, VoteRequest, random,
 };
 use crate::peers::Lane;
 
@@ -174,7 +174,7 @@ impl MemberLink {
     async fn send_snapshot(
         &self,
         vote: Vote,
-        snapshot: Snapshot,
+        snapshot: RaftSnapshot,
     ) -> Called<SnapshotResponse<Types>> {
         let mut answer = SnapshotResponse::new(vote);
         for chunk in chunks(vote, &snapshot, random().map_err(unreachable)?) {
@@ -240,7 +240,7 @@ impl RaftNetworkV2<Types> for MemberLink {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {

@@ -6,7 +6,7 @@ use openraft::raft::SnapshotResponse;
 use openraft::rt::WatchReceiver;
 
 use crate::broker::raft::message::{ChunkMeta, SnapshotChunk};
-use crate::broker::raft::types::{Raft, Snapshot, SnapshotMeta, Types, Vote};
+use crate::broker::raft::types::{Raft, RaftSnapshot, SnapshotMeta, Types, Vote};
 use crate::mutex::lock;
 
 /// The size of the chunks in which a snapshot is sent.
@@ -17,7 +17,7 @@ const SNAPSHOT_BYTES_MAX: usize = u32::MAX as usize;
 /// The chunks of a snapshot, in their order. `transfer` must differ each time that a snapshot is sent.
 pub(super) fn chunks(
     vote: Vote,
-    snapshot: &Snapshot,
+    snapshot: &RaftSnapshot,
     transfer: u64,
 ) -> impl Iterator<Item = SnapshotChunk> {
     let SnapshotMeta { last_log_id, last_membership } = snapshot.meta.clone();
@@ -56,7 +56,7 @@ impl IncomingSnapshot {
     }
 
     /// Returns the snapshot if this chunk completes it. A chunk may be repeated.
-    fn add(&self, chunk: SnapshotChunk) -> Result<Option<Snapshot>, String> {
+    fn add(&self, chunk: SnapshotChunk) -> Result<Option<RaftSnapshot>, String> {
         let mut kept = lock(&self.0);
         match &mut *kept {
             _ if chunk.offset == 0 => *kept = Some(chunk),
@@ -80,7 +80,10 @@ impl IncomingSnapshot {
         }
         Ok(kept.take_if(|all| all.done).map(|SnapshotChunk { meta, data, .. }| {
             let ChunkMeta { last_log_id, last_membership, .. } = meta;
-            Snapshot { meta: SnapshotMeta { last_log_id, last_membership }, snapshot: data.into() }
+            RaftSnapshot {
+                meta: SnapshotMeta { last_log_id, last_membership },
+                snapshot: data.into(),
+            }
         }))
     }
 }
@@ -90,10 +93,10 @@ mod tests {
     use super::*;
     use crate::broker::raft::types::log_id;
 
-    fn snapshot(bytes: usize) -> Snapshot {
+    fn snapshot(bytes: usize) -> RaftSnapshot {
         let last_log_id = Some(log_id(2, 7.into(), 9));
         let meta = SnapshotMeta { last_log_id, ..SnapshotMeta::default() };
-        Snapshot { meta, snapshot: (0..=250).cycle().take(bytes).collect() }
+        RaftSnapshot { meta, snapshot: (0..=250).cycle().take(bytes).collect() }
     }
 
     fn three_chunks(term: u64, transfer: u64) -> [SnapshotChunk; 3] {
