@@ -21,7 +21,7 @@ const NODES: usize = 3;
 /// After this number of decisions, no leader has the one before them in its log any more.
 const FORGOTTEN_AFTER: usize = 1300;
 /// A part of the line that a node logs about another one.
-const CANNOT_ENCRYPT: &str = "cannot encrypt";
+const CANNOT_ENCRYPT: &str = "which cannot encrypt";
 
 struct Upgrade {
     cluster: Cluster,
