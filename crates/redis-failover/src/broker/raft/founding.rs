@@ -13,9 +13,10 @@ use openraft::rt::WatchReceiver;
 use tokio::time::timeout;
 
 use super::bootstrap::{HELLO_TIMEOUT, HelloAnswer};
+use super::machine::Raft;
 use super::message::MemberStatus;
 use super::store::StoredCluster;
-use super::types::{MemberId, Raft, RaftMember, format_addrs, random};
+use super::types::{MemberId, RaftMember, format_addrs, random};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::repeated_message::RepeatedMessage;
 

@@ -13,12 +13,12 @@ use openraft::rt::WatchReceiver;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
-use super::machine::Applied;
+use super::machine::{Applied, Raft};
 use super::network::Network;
 use super::pre_vote::PreVote;
 use super::silence::{ElectionDelay, Silence};
 use super::store::DiskFailure;
-use super::types::{LogId, MemberId, MemberMetrics, Raft, StoredMembership, name};
+use super::types::{LogId, MemberId, MemberMetrics, StoredMembership, name};
 use crate::broker::Ended;
 
 /// How often the lease is checked, and whether this node should start an election.

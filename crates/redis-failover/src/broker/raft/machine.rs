@@ -13,13 +13,16 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, RaftSnapshotBuilder};
 use tokio::sync::{mpsc, watch};
 
-use super::propose::OpenProposals;
+use super::open_proposals::OpenProposals;
 use super::store::Store;
 use super::types::{
     LogEntry, LogId, MemberId, ProcessRun, Proposal, RaftSnapshot, SnapshotMeta, StoredMembership,
     Types, log_id,
 };
 use crate::mutex::lock;
+
+/// A running member.
+pub(crate) type Raft = openraft::Raft<Types, Machine>;
 
 /// The state machine as openraft uses it.
 pub(crate) struct Machine {

@@ -3,9 +3,7 @@
 //! Proposals that wait for others go into one entry, so that many at once need few writes. The state machine reports
 //! the result of each. If it does not, the result is *unsettled*.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::event::{Event, ProposalId};
@@ -15,9 +13,10 @@ use openraft::errors::RaftError;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
-use super::types::{Batch, Changes, ProcessRun, Proposal, Raft};
+use super::machine::Raft;
+use super::open_proposals::OpenProposals;
+use super::types::{Batch, Changes, Proposal};
 use super::write::when_ready;
-use crate::mutex::lock;
 
 /// Maximum number of proposals that wait for an entry.
 const WAITING_MAX: usize = 4096;
@@ -31,40 +30,6 @@ const PROPOSAL_BYTES_MAX: usize = 8 << 20;
 const BATCHES_MAX: usize = 4;
 /// Maximum time for a proposal.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The proposals of this process that have not ended.
-#[derive(Clone)]
-pub(crate) struct OpenProposals {
-    origin: ProcessRun,
-    next: Arc<AtomicU64>,
-    open: Arc<Mutex<BTreeMap<u64, ProposalId>>>,
-}
-
-impl OpenProposals {
-    /// For this run of this process.
-    pub(crate) fn new(origin: ProcessRun) -> Self {
-        Self { origin, next: Arc::new(AtomicU64::new(1)), open: Arc::default() }
-    }
-
-    /// Gives a proposal its number.
-    pub(super) fn begin(&self, id: ProposalId) -> u64 {
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
-        self.open().insert(number, id);
-        number
-    }
-
-    /// Returns the id of a proposal, so that the caller can report its result. Each id is returned only once.
-    pub(super) fn end(&self, origin: ProcessRun, number: u64) -> Option<ProposalId> {
-        if origin != self.origin {
-            return None;
-        }
-        self.open().remove(&number)
-    }
-
-    fn open(&self) -> MutexGuard<'_, BTreeMap<u64, ProposalId>> {
-        lock(&self.open)
-    }
-}
 
 /// A waiting proposal.
 struct WaitingProposal {
@@ -227,15 +192,6 @@ async fn write(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_proposal_ends_once_and_only_for_its_own_process() {
-        let ours = OpenProposals::new(ProcessRun(1));
-        let number = ours.begin(ProposalId::Fleet(9));
-        assert_eq!(ours.end(ProcessRun(2), number), None, "another process has the same number");
-        assert_eq!(ours.end(ProcessRun(1), number), Some(ProposalId::Fleet(9)));
-        assert_eq!(ours.end(ProcessRun(1), number), None);
-    }
 
     #[test]
     fn only_decisions_of_the_current_leadership_are_proposed() {

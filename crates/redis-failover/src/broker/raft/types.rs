@@ -17,8 +17,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest, Sha256};
 
-use super::machine::Machine;
-
 openraft::declare_raft_types!(
     /// The types for openraft.
     ///
@@ -52,8 +50,6 @@ pub(crate) type VoteRequest = openraft::raft::VoteRequest<Types>;
 pub(crate) type RaftSnapshot = alias::SnapshotOf<Types, Arc<[u8]>>;
 /// The last entry and the members in a snapshot.
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
-/// A running member.
-pub(crate) type Raft = openraft::Raft<Types, Machine>;
 
 /// The position of the entry with this index, which this member wrote as the leader of this term.
 pub(crate) fn log_id(term: u64, leader: MemberId, index: u64) -> LogId {

@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex};
 use openraft::raft::SnapshotResponse;
 use openraft::rt::WatchReceiver;
 
+use crate::broker::raft::machine::Raft;
 use crate::broker::raft::message::{ChunkMeta, SnapshotChunk};
-use crate::broker::raft::types::{Raft, RaftSnapshot, SnapshotMeta, Types, Vote};
+use crate::broker::raft::types::{RaftSnapshot, SnapshotMeta, Types, Vote};
 use crate::mutex::lock;
 
 /// The size of the chunks in which a snapshot is sent.

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::file::{StoreChange, StoreContent, ValueName};
 use super::*;
 use crate::broker::raft::machine::Machine;
-use crate::broker::raft::propose::OpenProposals;
+use crate::broker::raft::open_proposals::OpenProposals;
 use crate::broker::raft::types::{self, MemberId, ProcessRun};
 
 fn addr() -> Addr {
