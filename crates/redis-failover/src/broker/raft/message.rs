@@ -6,7 +6,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::store::StoredCluster;
-use super::types::{LogId, MemberId, StoredMembership, Types, Vote, VoteRequest};
+use super::types::{LogId, MemberId, SnapshotLabel, Types, Vote, VoteRequest};
 
 /// A message to another node.
 #[derive(Serialize, Deserialize)]
@@ -146,22 +146,13 @@ impl AppendReply {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct SnapshotChunk {
     pub(super) vote: Vote,
-    pub(super) meta: ChunkMeta,
+    pub(super) meta: SnapshotLabel,
     /// The number of bytes before this part.
     pub(super) offset: usize,
     #[serde(serialize_with = "write_hex", deserialize_with = "read_hex")]
     pub(super) data: Vec<u8>,
     /// Whether it is the last part.
     pub(super) done: bool,
-}
-
-/// The snapshot that a chunk belongs to.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ChunkMeta {
-    pub(super) last_log_id: Option<LogId>,
-    pub(super) last_membership: StoredMembership,
-    /// Tells one transfer from another.
-    pub(super) snapshot_id: String,
 }
 
 fn write_hex<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {

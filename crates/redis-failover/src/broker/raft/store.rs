@@ -26,7 +26,7 @@ use file::StoreFile;
 pub(crate) use writer::DiskFailure;
 use writer::{DiskWriter, JOBS_MAX, OnWritten, WriteJob, Writes};
 
-use super::types::{LogEntry, LogId, SnapshotMeta, Types, Vote};
+use super::types::{LogEntry, LogId, SnapshotLabel, SnapshotMeta, Types, Vote, random};
 use crate::mutex::lock;
 
 /// Maximum total size in bytes of entries that are sent to a follower at once, unless one entry alone is larger.
@@ -187,7 +187,7 @@ impl Store {
         if self.snapshot().is_some_and(|(kept, _)| kept.last_log_id > covers.last_log_id) {
             return Ok(());
         }
-        let bytes = disk::to_bytes(covers)?;
+        let bytes = label_bytes(covers)?;
         let kept = record.clone();
         self.write(|done| WriteJob::Snapshot { covers: bytes, record, done }).await?;
         self.mirror().snapshot = Some((covers.clone(), kept));
@@ -206,7 +206,7 @@ impl Store {
     ) -> Result<(), String> {
         let last = covers.last_log_id;
         let [covers_bytes, last_bytes, vote_bytes] =
-            [disk::to_bytes(covers)?, disk::to_bytes(&last)?, disk::to_bytes(vote)?];
+            [label_bytes(covers)?, disk::to_bytes(&last)?, disk::to_bytes(vote)?];
         let (meta, kept) = (meta.to_bytes()?, record.clone());
         let entries: Result<Vec<_>, String> =
             rest.iter().map(|entry| Ok((entry.log_id.index, disk::to_bytes(entry)?))).collect();
@@ -295,6 +295,11 @@ impl RaftLogReader<Types> for LogReader {
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
         Ok(lock(&self.0).vote)
     }
+}
+
+/// What is stored about a snapshot, under a new id.
+fn label_bytes(covers: &SnapshotMeta) -> Result<Vec<u8>, String> {
+    disk::to_bytes(&SnapshotLabel::new(covers, random()?))
 }
 
 impl RaftLogStorage<Types> for Store {

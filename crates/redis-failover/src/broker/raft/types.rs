@@ -51,6 +51,28 @@ pub(crate) type RaftSnapshot = alias::SnapshotOf<Types, Arc<[u8]>>;
 /// The last entry and the members in a snapshot.
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 
+/// A [`SnapshotMeta`] as it is stored and sent, with an id.
+///
+/// A receiver puts chunks with the same id together. Earlier releases send the id that they find in their store, so two stored
+/// snapshots must differ in it too.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SnapshotLabel {
+    last_log_id: Option<LogId>,
+    last_membership: StoredMembership,
+    snapshot_id: String,
+}
+
+impl SnapshotLabel {
+    pub(super) fn new(meta: &SnapshotMeta, id: u64) -> Self {
+        let SnapshotMeta { last_log_id, last_membership } = meta.clone();
+        Self { last_log_id, last_membership, snapshot_id: format!("{id:016x}") }
+    }
+
+    pub(super) fn into_meta(self) -> SnapshotMeta {
+        SnapshotMeta { last_log_id: self.last_log_id, last_membership: self.last_membership }
+    }
+}
+
 /// The position of the entry with this index, which this member wrote as the leader of this term.
 pub(crate) fn log_id(term: u64, leader: MemberId, index: u64) -> LogId {
     LogId::new(LeaderId { term, node_id: leader }, index)

@@ -6,8 +6,8 @@ use openraft::raft::SnapshotResponse;
 use openraft::rt::WatchReceiver;
 
 use crate::broker::raft::machine::Raft;
-use crate::broker::raft::message::{ChunkMeta, SnapshotChunk};
-use crate::broker::raft::types::{RaftSnapshot, SnapshotMeta, Types, Vote};
+use crate::broker::raft::message::SnapshotChunk;
+use crate::broker::raft::types::{RaftSnapshot, SnapshotLabel, Types, Vote};
 use crate::mutex::lock;
 
 /// The size of the chunks in which a snapshot is sent.
@@ -21,8 +21,7 @@ pub(super) fn chunks(
     snapshot: &RaftSnapshot,
     transfer: u64,
 ) -> impl Iterator<Item = SnapshotChunk> {
-    let SnapshotMeta { last_log_id, last_membership } = snapshot.meta.clone();
-    let meta = ChunkMeta { last_log_id, last_membership, snapshot_id: format!("{transfer:016x}") };
+    let meta = SnapshotLabel::new(&snapshot.meta, transfer);
     let bytes = &snapshot.snapshot;
     (0..bytes.len().max(1)).step_by(CHUNK_BYTES).map(move |offset| {
         let end = bytes.len().min(offset + CHUNK_BYTES);
@@ -79,20 +78,16 @@ impl IncomingSnapshot {
                 );
             }
         }
-        Ok(kept.take_if(|all| all.done).map(|SnapshotChunk { meta, data, .. }| {
-            let ChunkMeta { last_log_id, last_membership, .. } = meta;
-            RaftSnapshot {
-                meta: SnapshotMeta { last_log_id, last_membership },
-                snapshot: data.into(),
-            }
-        }))
+        let complete = kept.take_if(|all| all.done);
+        Ok(complete
+            .map(|all| RaftSnapshot { meta: all.meta.into_meta(), snapshot: all.data.into() }))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::raft::types::log_id;
+    use crate::broker::raft::types::{SnapshotMeta, log_id};
 
     fn snapshot(bytes: usize) -> RaftSnapshot {
         let last_log_id = Some(log_id(2, 7.into(), 9));

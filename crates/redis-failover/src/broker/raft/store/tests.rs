@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::PathBuf;
 
@@ -150,6 +151,30 @@ async fn an_older_snapshot_never_follows_a_newer_one() {
     store.save_snapshot(&covers(9), (*b"new").into()).await.expect("snapshot");
     store.save_snapshot(&covers(5), (*b"old").into()).await.expect("snapshot");
     assert_eq!(store.snapshot().expect("snapshot"), (covers(9), (*b"new").into()));
+}
+
+/// An earlier release that is started on this store sends that id. If a transfer is interrupted, the receiver would mix it
+/// with the next one that has the same id.
+#[tokio::test]
+async fn each_stored_snapshot_has_another_id() {
+    let dir = TempDir::new().expect("directory");
+    let Opened { store, meta, .. } = open(dir.path());
+    let covers = SnapshotMeta { last_log_id: Some(log_id(9)), ..SnapshotMeta::default() };
+    let stored_id = || {
+        let file = fs::read(dir.path().join("record.log")).expect("a store");
+        let label = StoreContent::read(&file).expect("it is whole").named[&ValueName::SnapshotMeta];
+        let label: serde_json::Value = serde_json::from_slice(label).expect("JSON");
+        label["snapshot_id"].as_str().expect("format 1 has it").to_owned()
+    };
+    let mut ids = BTreeSet::new();
+    for _ in 0..2 {
+        store.save_snapshot(&covers, (*b"{}").into()).await.expect("snapshot");
+        ids.insert(stored_id());
+        let vote = Vote::new(2, 7.into());
+        store.replace(&covers, (*b"{}").into(), Vec::new(), &vote, &meta).await.expect("replaced");
+        ids.insert(stored_id());
+    }
+    assert_eq!(ids.len(), 4, "{ids:?}");
 }
 
 #[tokio::test]
