@@ -1,6 +1,6 @@
 //! `make upgrade-test`: three nodes of an earlier release are replaced one by one by this one, and back, while clients write.
 //! After each step the master is killed, and the current leader replaces it. The first node of each release gets its record
-//! as a snapshot from a leader of the other one.
+//! as a snapshot of several chunks from a leader of the other one.
 //!
 //! `REDIS_FAILOVER_OLD` is the program of the earlier release.
 
@@ -12,14 +12,17 @@ mod common;
 use std::path::{Path, PathBuf};
 
 use memchr::memmem;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use common::ports::Port;
 use common::together::{start_guard, wait_until_settled};
 use common::{Cluster, Daemon, Group, PATIENCE, Server, ServerKind, Writer, wait_until};
 
 const NODES: usize = 3;
 /// After this number of decisions, no leader has the one before them in its log any more.
 const FORGOTTEN_AFTER: usize = 1300;
+/// With so many groups, each paused with a reason of 1,000 bytes, a snapshot needs more than one chunk of 1 MB.
+const BALLAST_GROUPS: usize = 1100;
 /// A part of the line that a node logs about another one.
 const CANNOT_ENCRYPT: &str = "which cannot encrypt";
 
@@ -98,15 +101,17 @@ impl Upgrade {
         let path = format!("/v1/groups/{}", self.name);
         let reason = |number: usize| format!("pause {number} after {} failovers", self.failovers);
         let (first, last) = (reason(0), reason(FORGOTTEN_AFTER));
-        let post = |cluster: &Cluster, node: usize, action: &str, body: &str| {
-            wait_until(action, PATIENCE, || {
-                let answer = cluster.node(node).request("POST", &format!("{path}/{action}"), body);
-                (answer.status == 200).then_some(())
-            });
-        };
-        let leader = self.cluster.leader();
+        let (leader, closed) = (self.cluster.leader(), Port::take());
+        let addr =
+            |number| format!("127.0.{}.{}:{}", number / 250, number % 250 + 1, closed.number());
+        let ballast = (0..BALLAST_GROUPS).map(addr).collect::<Vec<_>>().join(",");
+        let ballast = format!("masters={ballast}");
+        let pause = |reason: &str| json!({ "reason": reason }).to_string();
+        self.change(leader, "POST", "/master", &ballast);
+        let long = "x".repeat(1000);
+        self.change(leader, "POST", "/v1/pause", &pause(&long));
         for number in 0..=FORGOTTEN_AFTER {
-            post(&self.cluster, leader, "pause", &json!({ "reason": reason(number) }).to_string());
+            self.change(leader, "POST", &format!("{path}/pause"), &pause(&reason(number)));
         }
         self.cluster.start(node);
         wait_until("the node has the last decision", PATIENCE, || {
@@ -114,8 +119,20 @@ impl Upgrade {
         });
         let stored =
             std::fs::read(self.cluster.data_dir(node).join("record.log")).expect("a store");
-        assert!(!String::from_utf8_lossy(&stored).contains(&first), "it got no snapshot");
-        post(&self.cluster, node, "resume", "");
+        assert!(memmem::find(&stored, first.as_bytes()).is_none(), "it got no snapshot");
+        let view = self.cluster.node(node).get("/v1/groups").json;
+        let has_reason = |group: &&Value| group["status_reason"].to_string().contains(&long);
+        let groups = view["groups"].as_array().expect("a list");
+        assert_eq!(groups.iter().filter(has_reason).count(), BALLAST_GROUPS);
+        self.change(node, "DELETE", "/master", &ballast);
+        self.change(node, "POST", &format!("{path}/resume"), "");
+    }
+
+    /// Repeats a request until it succeeds.
+    fn change(&self, node: usize, method: &str, path: &str, body: &str) {
+        wait_until(path, PATIENCE, || {
+            (self.cluster.node(node).request(method, path, body).status == 200).then_some(())
+        });
     }
 
     /// A node of this release logs the other nodes that cannot encrypt.
@@ -148,7 +165,7 @@ impl Upgrade {
     fn wait_until_joined(&self, node: usize) {
         wait_until("the node is back", PATIENCE, || {
             let is_healthy = self.cluster.node(node).get("/v1/health").status == 200;
-            let is_reachable = |member: &serde_json::Value| member["reachable"] == true;
+            let is_reachable = |member: &Value| member["reachable"] == true;
             let members = self.cluster.members(node);
             (is_healthy && members.len() == NODES && members.iter().all(is_reachable)).then_some(())
         });

@@ -6,7 +6,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::store::StoredCluster;
-use super::types::{LogId, MemberId, SnapshotLabel, Types, Vote, VoteRequest};
+use super::types::{MemberId, SnapshotLabel, Types, Vote, VoteRequest};
 
 /// A message to another node.
 #[derive(Serialize, Deserialize)]
