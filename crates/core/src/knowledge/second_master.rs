@@ -110,16 +110,24 @@ impl SecondMaster {
         }
     }
 
-    /// How many bytes it accepted up to this offset; `None` if it may have accepted writes that it did not count.
-    fn bytes(&self, offset: u64) -> Option<u64> {
-        let taken = offset.checked_sub(self.offset).filter(|_| self.counts)?;
-        match self.onset {
-            Onset::Found => None,
-            // Writes from before the first probe are already included in the starting offset.
-            Onset::Started if taken == 0 => None,
-            Onset::Standing if taken == 0 && !self.manners.counts_alone => None,
-            Onset::Started | Onset::Standing | Onset::Silent => Some(taken),
+    /// How many bytes it accepted up to its last offset as a master, or why that is unknown.
+    fn bytes(&self, last_offset: Option<u64>) -> Result<u64, &'static str> {
+        if !self.counts {
+            return Err("a master without a replica does not count them");
         }
+        let taken = last_offset.and_then(|offset| offset.checked_sub(self.offset));
+        let taken = taken.ok_or("its last offset as a master could not be read")?;
+        let may_have_missed_some = match self.onset {
+            Onset::Found => true,
+            // Writes from before the first probe are already included in the starting offset.
+            Onset::Started => taken == 0,
+            Onset::Standing => taken == 0 && !self.manners.counts_alone,
+            Onset::Silent => false,
+        };
+        if may_have_missed_some {
+            return Err("it may have accepted some before this node saw it as a master");
+        }
+        Ok(taken)
     }
 
     /// How the period went, and how many bytes were written. `after` is what the instance reported with its demotion, before
@@ -141,11 +149,12 @@ impl SecondMaster {
         let successor = master
             .filter(|facts| self.history.is_some() && facts.second_replication_id == self.history);
         let shared = successor.and_then(|facts| facts.second_offset).unwrap_or(0);
-        let lost = |at: u64| Some(self.bytes(at)?.min(at.saturating_sub(shared)));
-        let grown = after.filter(same).and_then(left_at).and_then(lost);
-        let bytes = grown.map(|grown| self.manners.possibly_written(grown));
+        let last_offset = after.filter(same).and_then(left_at);
+        let unshared = last_offset.unwrap_or(0).saturating_sub(shared);
+        let bytes =
+            self.bytes(last_offset).map(|taken| self.manners.possibly_written(taken.min(unshared)));
         let ping_period_secs = after.and_then(|facts| facts.ping_period_secs);
-        (self.describe(now, bytes, ping_period_secs), bytes)
+        (self.describe(now, bytes, ping_period_secs), bytes.ok())
     }
 
     /// Whether its pings in this period are enough to explain these bytes. If it does not say how often it pings, that may be
@@ -157,7 +166,12 @@ impl SecondMaster {
     }
 
     /// For how long it took writes, and how many, in one sentence.
-    fn describe(&self, now: Time, bytes: Option<u64>, ping_period_secs: Option<u32>) -> String {
+    fn describe(
+        &self,
+        now: Time,
+        bytes: Result<u64, &str>,
+        ping_period_secs: Option<u32>,
+    ) -> String {
         let until = self.until.unwrap_or(now);
         let ms = |since: Time| millis(until.since(since));
         let seen = ms(self.seen_at);
@@ -174,22 +188,19 @@ impl SecondMaster {
             }
         };
         match bytes {
-            Some(0) => format!("{span}; nothing was written to it in that time"),
-            Some(bytes) if self.may_be_pings(now, bytes, ping_period_secs) => format!(
+            Ok(0) => format!("{span}; nothing was written to it in that time"),
+            Ok(bytes) if self.may_be_pings(now, bytes, ping_period_secs) => format!(
                 "{span}; its offset grew by {bytes} bytes, which may be only its own pings to its replicas"
             ),
-            Some(1) => {
+            Ok(1) => {
                 format!("{span}; {} was written to it, and is lost", self.manners.distance(1))
             }
-            Some(bytes) => {
+            Ok(bytes) => {
                 format!("{span}; {} were written to it, and are lost", self.manners.distance(bytes))
             }
-            None if self.counts => {
-                format!("{span}; the number of writes that are lost is unknown")
+            Err(why) => {
+                format!("{span}; the number of writes that are lost is unknown, because {why}")
             }
-            None => format!(
-                "{span}; the number of writes that are lost is unknown, because a master without a replica does not count them"
-            ),
         }
     }
 }

@@ -105,7 +105,10 @@ fn a_master_without_writes_before_its_demotion_lost_nothing() {
 
 #[test]
 fn lost_writes_are_unknown_if_bytes_are_not_counted_or_the_start_was_missed() {
-    for (counts, seen) in [(false, true), (true, false)] {
+    for (counts, seen, why) in [
+        (false, true, "a master without a replica does not count them"),
+        (true, false, "it may have accepted some before this node saw it as a master"),
+    ] {
         let mut desk = Desk::new();
         desk.hang(1);
         desk.pass(5000);
@@ -124,7 +127,8 @@ fn lost_writes_are_unknown_if_bytes_are_not_counted_or_the_start_was_missed() {
         desk.pass(5000);
         let (entry, _) = demotion(&desk);
         assert_eq!(entry.bytes_possibly_lost, None, "{}", entry.reason);
-        assert!(entry.reason.contains("is unknown"), "{}", entry.reason);
+        let sentence = format!("is unknown, because {why}");
+        assert!(entry.reason.ends_with(&sentence), "{}", entry.reason);
     }
 }
 
