@@ -49,6 +49,9 @@ impl Group {
                 if mine.is_some() { Duration::ZERO } else { self.knowledge.policy.max_down_time };
             self.knowledge.reign.note_loss_recorded(ctx.now + margin);
         }
+        if history.is_some_and(|ended| ended.kind != Kind::ReplicaEvent) {
+            self.knowledge.reign.note_change_ended(ctx.now);
+        }
         // During a rush the regular probe is soon enough, because the leader read the role at the promotion.
         if entry.master != before.master && !ctx.rushes {
             self.knowledge.watches.ask(&entry.master, ctx.now, ctx.now);

@@ -1,6 +1,8 @@
 //! When the diagnosis that operators see changes. It must not flicker, so a new finding may have to wait.
 
 use super::{Context, Diagnosis, Group};
+use crate::addr::Addr;
+use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::notice::What;
 use crate::time::Time;
@@ -15,7 +17,15 @@ impl Group {
             && !see.master_needs_new_answer()
         {
             let (diagnosis, reason) = see.diagnose(self.lead.failover.dissent());
-            if let Some(until) = awaits_record_until(&see, diagnosis)
+            let outdated = outdated_roles(&see, diagnosis);
+            if !outdated.is_empty() {
+                // During a rush the regular probes are soon enough.
+                let at = if ctx.rushes { ctx.now + see.policy.check_interval } else { ctx.now };
+                let since = see.reign.roles_changed_at();
+                for addr in &outdated {
+                    self.knowledge.watches.ask(addr, at, since);
+                }
+            } else if let Some(until) = awaits_record_until(&see, diagnosis)
                 .or_else(|| awaits_restored_master_until(&see, diagnosis))
                 .or_else(|| awaits_relapse_until(&see, diagnosis))
             {
@@ -61,6 +71,25 @@ fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
         && !matches!(present, Diagnosis::Healthy | Diagnosis::NotYetSeen)
         && next != Diagnosis::MasterUnreachableFromHere
         && ![present, next].contains(&Diagnosis::QuorumLost)
+}
+
+/// The instances that a follower has to read again before it reports a problem with roles or links, because the leader has
+/// changed them since. Not every server closes its connections when it gets another role.
+fn outdated_roles(see: &See<'_>, next: Diagnosis) -> Vec<Addr> {
+    let depends_on_roles = matches!(
+        next,
+        Diagnosis::NotYetSeen
+            | Diagnosis::TwoMasters
+            | Diagnosis::ReplicaOfWrongMaster
+            | Diagnosis::ReplicationBroken
+            | Diagnosis::NoEligibleReplica
+    );
+    if see.ctx.leads() || !depends_on_roles {
+        return Vec::new();
+    }
+    let is_outdated = |facts: &Facts| facts.asked_at < see.reign.roles_changed_at();
+    let outdated = see.watches.iter().filter(|(_, watch)| watch.current().is_some_and(is_outdated));
+    outdated.map(|(addr, _)| addr.clone()).collect()
 }
 
 /// A follower may see a new role before the commit that explains it, and waits for that before it reports a problem.

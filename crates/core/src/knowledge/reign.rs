@@ -62,6 +62,8 @@ pub(crate) struct Reign {
     /// When the last pause or halt of the group ended.
     resumed_at: Option<Time>,
     switchover_failed_at: Option<Time>,
+    /// When this node last learned of the end of a change of roles.
+    change_ended_at: Time,
 }
 
 impl Reign {
@@ -76,6 +78,7 @@ impl Reign {
             isolated_since: None,
             resumed_at: None,
             switchover_failed_at: None,
+            change_ended_at: now,
         }
     }
 
@@ -148,6 +151,15 @@ impl Reign {
     /// When the last pause or halt of the group ended, if this node saw that.
     pub(super) fn resumed_at(&self) -> Option<Time> {
         self.resumed_at
+    }
+
+    pub(crate) fn note_change_ended(&mut self, now: Time) {
+        self.change_ended_at = now;
+    }
+
+    /// When this node last learned that roles were changed. An earlier reading may show a role from before.
+    pub(crate) fn roles_changed_at(&self) -> Time {
+        self.since.max(self.change_ended_at)
     }
 
     pub(crate) fn note_switchover_failed(&mut self, now: Time) {

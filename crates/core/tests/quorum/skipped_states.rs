@@ -78,6 +78,7 @@ fn why_a_hung_master_stays(mut desk: Desk) -> String {
         (REPLICA, Server::Is(master_of_other())),
         (OTHER, Server::Is(following(REPLICA))),
     ]);
+    desk.pass(1);
     desk.lead(2);
     desk.pass(2_000);
     let cut_off = Server::Is(Role::Replica { master: addr(REPLICA), link: down() });

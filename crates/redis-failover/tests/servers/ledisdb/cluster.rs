@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
 use crate::common::ledisdb::full_copies;
 use crate::common::scenario::{CRASH_GAP_MAX, holds_for, play, step_names, wait_for_entry};
 use crate::common::together::{guard_with_faulty_leader, start_guard, wait_until_settled};
@@ -47,6 +49,37 @@ fn groups_of_every_kind_are_guarded_side_by_side() {
             wait_until("it follows", PATIENCE, || {
                 (server.master_link() == Some((new.clone(), true))).then_some(())
             });
+        }
+    }
+}
+
+/// LedisDB keeps its connections when it gets another role, so only the commit tells the other nodes to read it again.
+#[test]
+fn no_node_reports_a_wrong_role_after_a_switchover() {
+    let group = Group::start(ServerKind::Ledisdb, 2);
+    let name = group.master.addr();
+    let cluster = start_guard(Cluster::plan(3), &group, &["-check_interval=4000"]);
+    let servers: Vec<&Server> = group.servers().collect();
+    let logged: Vec<usize> = (0..3).map(|node| cluster.log(node).len()).collect();
+    for _ in 0..3 {
+        let master = wait_until("the master is switched", PATIENCE, || {
+            let answer = cluster.node(0).post(&format!("/v1/groups/{name}/switchover"), "{}");
+            answer.json["new_master"].as_str().map(str::to_owned)
+        });
+        wait_until_settled(&cluster, &name, &servers, &master);
+        wait_until("every node has read the new roles", PATIENCE, || {
+            let follows = |instance: &&Value| instance["follows"] == *master;
+            let has_read = |node: usize| {
+                let view = cluster.node(node).group(&name)?;
+                (view["instances"].as_array()?.iter().filter(follows).count() == 2).then_some(())
+            };
+            (0..3).try_for_each(has_read)
+        });
+    }
+    for (node, from) in logged.into_iter().enumerate() {
+        let log = &cluster.log(node)[from..];
+        for wrong in ["TwoMasters", "ReplicaOfWrongMaster", "NotYetSeen"] {
+            assert!(!log.contains(wrong), "{log}");
         }
     }
 }
