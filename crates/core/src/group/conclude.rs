@@ -2,7 +2,6 @@
 
 use super::{Context, Diagnosis, Group};
 use crate::addr::Addr;
-use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::notice::What;
 use crate::time::Time;
@@ -21,9 +20,8 @@ impl Group {
             if !outdated.is_empty() {
                 // During a rush the regular probes are soon enough.
                 let at = if ctx.rushes { ctx.now + see.policy.check_interval } else { ctx.now };
-                let since = see.reign.roles_changed_at();
-                for addr in &outdated {
-                    self.knowledge.watches.ask(addr, at, since);
+                for (addr, since) in outdated {
+                    self.knowledge.watches.ask(&addr, at.max(since), since);
                 }
             } else if let Some(until) = awaits_record_until(&see, diagnosis)
                 .or_else(|| awaits_restored_master_until(&see, diagnosis))
@@ -73,9 +71,9 @@ fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
         && ![present, next].contains(&Diagnosis::QuorumLost)
 }
 
-/// The instances that a follower has to read again before it reports a problem with roles or links, because the leader has
-/// changed them since. Not every server closes its connections when it gets another role.
-fn outdated_roles(see: &See<'_>, next: Diagnosis) -> Vec<Addr> {
+/// The instances that a follower has to read again before it reports a problem with roles or links, each with the earliest time
+/// of that reading. The leader may have changed them, and not every server closes its connections when it gets another role.
+fn outdated_roles(see: &See<'_>, next: Diagnosis) -> Vec<(Addr, Time)> {
     let depends_on_roles = matches!(
         next,
         Diagnosis::NotYetSeen
@@ -87,9 +85,15 @@ fn outdated_roles(see: &See<'_>, next: Diagnosis) -> Vec<Addr> {
     if see.ctx.leads() || !depends_on_roles {
         return Vec::new();
     }
-    let is_outdated = |facts: &Facts| facts.asked_at < see.reign.roles_changed_at();
-    let outdated = see.watches.iter().filter(|(_, watch)| watch.current().is_some_and(is_outdated));
-    outdated.map(|(addr, _)| addr.clone()).collect()
+    let outdated = see.watches.iter().filter_map(|(addr, watch)| {
+        let mut since = see.reign.roles_changed_at();
+        // The leader makes such a second master read-only without a commit.
+        if !see.manners().pause_ends && *addr != see.record.master && watch.takes_writes() {
+            since = since.max(watch.follows_since() + see.policy.testimony_age_max / 2);
+        }
+        (watch.current()?.asked_at < since).then(|| (addr.clone(), since))
+    });
+    outdated.collect()
 }
 
 /// A follower may see a new role before the commit that explains it, and waits for that before it reports a problem.

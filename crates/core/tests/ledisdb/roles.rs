@@ -190,3 +190,21 @@ fn a_replica_that_was_a_master_while_no_node_led_has_to_copy_although_it_follows
     desk.pass(3000);
     assert_eq!((desk.told(2), desk.told(3)), (vec!["copy"], vec![]));
 }
+
+#[test]
+fn a_follower_reports_a_second_master_only_if_the_leader_has_not_made_it_read_only() {
+    for is_stopped in [true, false] {
+        let mut desk = Desk::new();
+        desk.policy.check_interval = Duration::from_secs(5);
+        desk.another_leader();
+        desk.pass(10_000);
+        desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("other") }));
+        desk.starts(3, None);
+        desk.handle(Event::Ended { addr: addr(3) });
+        desk.pass(10);
+        assert_eq!(desk.view().instances[2].role, "master");
+        desk.server(3).read_only = is_stopped;
+        desk.pass(1100);
+        assert_eq!(desk.view().diagnosis.name, if is_stopped { "Healthy" } else { "TwoMasters" });
+    }
+}
