@@ -20,7 +20,9 @@ impl Group {
             if !outdated.is_empty() {
                 // During a rush the regular probes are soon enough.
                 let at = if ctx.rushes { ctx.now + see.policy.check_interval } else { ctx.now };
+                let patience = see.policy.max_down_time;
                 for (addr, since) in outdated {
+                    self.orders.wake_at(since + patience);
                     self.knowledge.watches.ask(&addr, at.max(since), since);
                 }
             } else if let Some(until) = awaits_record_until(&see, diagnosis)
@@ -91,7 +93,8 @@ fn outdated_roles(see: &See<'_>, next: Diagnosis) -> Vec<(Addr, Time)> {
         if !see.manners().pause_ends && *addr != see.record.master && watch.takes_writes() {
             since = since.max(watch.follows_since() + see.policy.testimony_age_max / 2);
         }
-        (watch.current()?.asked_at < since).then(|| (addr.clone(), since))
+        let is_awaited = see.now < since + see.policy.max_down_time;
+        (is_awaited && watch.current()?.asked_at < since).then(|| (addr.clone(), since))
     });
     outdated.collect()
 }

@@ -44,6 +44,8 @@ pub(crate) struct Server {
     pub(crate) silent: bool,
     /// A script blocks it, so it answers without facts.
     pub(crate) is_busy: bool,
+    /// It serves, but refuses to say more about itself.
+    pub(crate) hides_facts: bool,
     pub(crate) can_pause: bool,
     pub(crate) is_read_only: bool,
     /// Bytes that it accepts right before its demotion, which then disconnects its replicas.
@@ -121,6 +123,7 @@ impl Desk {
             refuses: false,
             silent: false,
             is_busy: false,
+            hides_facts: false,
             can_pause: true,
             is_read_only: false,
             last_writes: None,
@@ -248,7 +251,7 @@ impl Desk {
         } else if server.is_busy {
             Probed::Replied { health: Health::Busy("BUSY".to_owned()), facts: None, socket: None }
         } else {
-            let facts = Some(Box::new(self.facts(port % TLS)));
+            let facts = (!server.hides_facts).then(|| Box::new(self.facts(port % TLS)));
             Probed::Replied { health: Health::Fine, facts, socket: None }
         };
         self.fleet.handle(self.now, Event::Probed { addr: addr(port), seq, outcome });

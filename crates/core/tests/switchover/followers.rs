@@ -111,6 +111,14 @@ fn a_follower_that_is_behind_reports_a_new_master_that_does_not_answer() {
 }
 
 #[test]
+fn a_follower_does_not_wait_for_ever_for_the_role_of_an_instance_that_answers() {
+    let mut desk = follower_after_missed_switchover();
+    desk.server(OTHER).hides_facts = true;
+    desk.pass(3_100);
+    assert_eq!(desk.view().diagnosis.name, "ReplicaOfWrongMaster");
+}
+
+#[test]
 fn a_follower_does_not_report_a_link_that_was_down_only_during_the_switchover() {
     let mut leader = Desk::new();
     leader.switch_over(Some(REPLICA), false);
