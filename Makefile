@@ -75,7 +75,7 @@ clients: build
 demo:
 	bash scripts/demo.sh
 
-# Prints a table that compares us with Sentinel, and writes target/bench.json, in about 25 minutes. `make bench BENCH="kill9 idle"`
+# Prints a table that compares us with Sentinel, and writes target/bench.json, in about 40 minutes. `make bench BENCH="kill9 idle"`
 # runs only these benchmarks.
 bench: deps
 	$(CARGO) bench -p redis-failover --bench failover -- $(BENCH)
