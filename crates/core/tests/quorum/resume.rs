@@ -404,6 +404,35 @@ fn a_candidate_whose_name_leads_to_another_replica_is_not_taken_for_restarted() 
 }
 
 #[test]
+fn a_new_node_waits_for_the_other_replica_before_it_takes_the_candidate_for_restarted() {
+    for (is_moved, answers) in [(true, true), (false, true), (false, false)] {
+        let mut desk = Desk::new();
+        desk.decided_elsewhere();
+        if is_moved {
+            desk.leads_to.insert(REPLICA, OTHER);
+        } else {
+            desk.restarted = Some(REPLICA);
+        }
+        let role = Role::Replica { master: addr(REPLICA), link: down() };
+        desk.servers.insert(MASTER, Server::Is(role));
+        let other = desk.servers.insert(OTHER, Server::Silent).expect("it runs");
+        desk.restart_after(100);
+        desk.pass(50);
+        if answers {
+            desk.servers.insert(OTHER, other);
+        }
+        desk.pass(5_000);
+        let view = desk.view();
+        let failover = view.history.iter().find(|entry| entry.kind == Kind::Failover);
+        let expected = match is_moved {
+            true => (StatusView::Halted, Some(Outcome::Failed)),
+            false => (StatusView::Active, Some(Outcome::Undone)),
+        };
+        assert_eq!((view.status, failover.map(|entry| entry.outcome)), expected, "{answers}");
+    }
+}
+
+#[test]
 fn a_decision_that_the_voters_no_longer_support_is_undone() {
     let mut desk = Desk::new();
     let record = desk.decided_elsewhere();

@@ -11,6 +11,7 @@ use crate::knowledge::identity::same_process;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Kind, Outcome, Saga};
+use crate::view::State;
 use crate::watch::Death;
 
 impl Failover {
@@ -148,8 +149,15 @@ impl Failover {
             }
             return;
         };
+        let is_restarted = has_candidate_restarted(see, &saga);
+        // The new process may yet prove to be an instance that has not answered this node so far.
+        let until = see.term.since() + see.policy.max_down_time;
+        let has_unseen = see.watches.values().any(|watch| watch.state() == State::Unknown);
+        if self.candidate.may_be_promoted() && is_restarted && has_unseen && see.now < until {
+            return plan.wake_at(until);
+        }
         let mut entry = see.record.draft();
-        if self.candidate.may_be_promoted() && !has_candidate_restarted(see, &saga) {
+        if self.candidate.may_be_promoted() && !is_restarted {
             let why =
                 "it may have received the promotion, but was still a replica when it was asked";
             note_attempt(&mut entry, &mut saga, true, why.to_owned());
