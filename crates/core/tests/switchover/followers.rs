@@ -149,7 +149,7 @@ fn a_follower_reports_a_second_master_only_if_it_is_one_after_its_demotion() {
         desk.server(OTHER).of = None;
         desk.handle(Event::Ended { addr: addr(OTHER) });
         desk.pass(10);
-        desk.server(OTHER).of = Some(MASTER).filter(|_| !stays);
+        desk.server(OTHER).of = (!stays).then_some(MASTER);
         for change in &leader.commits {
             desk.handle(Event::Committed { id: None, changes: vec![change.clone()] });
         }
