@@ -378,19 +378,24 @@ fn a_failover_halts_if_its_candidate_restarted_and_the_old_master_is_a_replica()
     assert!(reason.contains("answers again, as a replica of 10.0.0.1:2"), "{reason}");
 }
 
+/// The name of the candidate is moved, or the candidate restarts. The old master is back as its replica.
+fn put_other_process_at_candidate(desk: &mut Desk, is_moved: bool) {
+    if is_moved {
+        // The elected process runs on, and another leader may have promoted it.
+        desk.leads_to.insert(REPLICA, OTHER);
+    } else {
+        desk.restarted = Some(REPLICA);
+    }
+    let role = Role::Replica { master: addr(REPLICA), link: down() };
+    desk.servers.insert(MASTER, Server::Is(role));
+}
+
 #[test]
 fn a_candidate_whose_name_leads_to_another_replica_is_not_taken_for_restarted() {
     for (is_moved, is_new_node) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut desk = Desk::new();
         let record = desk.decided_elsewhere();
-        if is_moved {
-            // The elected process runs on, and another leader may have promoted it.
-            desk.leads_to.insert(REPLICA, OTHER);
-        } else {
-            desk.restarted = Some(REPLICA);
-        }
-        let role = Role::Replica { master: addr(REPLICA), link: down() };
-        desk.servers.insert(MASTER, Server::Is(role));
+        put_other_process_at_candidate(&mut desk, is_moved);
         if is_new_node {
             desk.restart_after(100);
         } else {
@@ -408,13 +413,7 @@ fn a_new_node_waits_for_the_other_replica_before_it_takes_the_candidate_for_rest
     for (is_moved, answers) in [(true, true), (false, true), (false, false)] {
         let mut desk = Desk::new();
         desk.decided_elsewhere();
-        if is_moved {
-            desk.leads_to.insert(REPLICA, OTHER);
-        } else {
-            desk.restarted = Some(REPLICA);
-        }
-        let role = Role::Replica { master: addr(REPLICA), link: down() };
-        desk.servers.insert(MASTER, Server::Is(role));
+        put_other_process_at_candidate(&mut desk, is_moved);
         let other = desk.servers.insert(OTHER, Server::Silent).expect("it runs");
         desk.restart_after(100);
         desk.pass(50);
