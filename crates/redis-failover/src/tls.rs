@@ -46,5 +46,20 @@ pub(crate) struct NearEnds {
     reason = "with a second provider in the build, rustls has no default for a host"
 )]
 pub(crate) fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
-    rustls::crypto::ring::default_provider().into()
+    use rustls::crypto::ring::{default_provider, kx_group};
+    // rustls prefers P-384. That slows a server down, just when all clients connect to it after a change of master.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    rustls::crypto::CryptoProvider { kx_groups, ..default_provider() }.into()
+}
+
+#[cfg(all(test, feature = "tls"))]
+mod tests {
+    use rustls::NamedGroup::{X25519, secp256r1, secp384r1};
+
+    /// A client sends a key for the first group only, and servers usually accept that.
+    #[test]
+    fn the_cheapest_key_exchange_is_offered_first() {
+        let groups: Vec<_> = super::provider().kx_groups.iter().map(|group| group.name()).collect();
+        assert_eq!(groups, [X25519, secp256r1, secp384r1]);
+    }
 }

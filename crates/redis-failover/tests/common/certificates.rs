@@ -17,7 +17,7 @@ pub struct Authority {
 impl Authority {
     pub fn new() -> Self {
         let dir = super::temporary_dir();
-        let key = KeyPair::generate().expect("a key");
+        let key = new_key();
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         // A certificate with the same name as its issuer would be treated as self-signed.
@@ -43,7 +43,7 @@ impl Authority {
 
     #[expect(clippy::disallowed_methods, reason = "servers check certificates by the real time")]
     fn sign_as(&self, subject: DnType, name: &str) -> (PathBuf, PathBuf) {
-        let key = KeyPair::generate().expect("a key");
+        let key = new_key();
         let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
         params.distinguished_name.remove(DnType::CommonName);
         params.distinguished_name.push(subject, name);
@@ -63,4 +63,9 @@ impl Authority {
 /// The path as text, for flags and settings.
 pub fn text(path: &Path) -> &str {
     path.to_str().expect("it is UTF-8")
+}
+
+/// The curve is named, because the benchmark depends on its speed.
+fn new_key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key")
 }
