@@ -7,6 +7,7 @@ mod counts;
 mod histories;
 mod old_masters;
 mod second_fault;
+mod slow_hooks;
 mod snapshots;
 mod undated;
 

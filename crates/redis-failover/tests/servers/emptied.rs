@@ -10,6 +10,7 @@ use serde_json::Value;
 use common::scenario::{
     failovers, guard, on_each_kind, play, settle, times_called, wait_for_entry, wait_for_failover,
 };
+use common::script::Script;
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, together, wait_until};
 
 /// How long a supervisor takes to restart a server.
@@ -332,4 +333,41 @@ fn the_other_replica_does_not_wait_for_the_full_copy_of_the_emptied_master() {
             new.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
         }
     });
+}
+
+/// The data are lost then. A promotion would not bring them back, and only add a second master.
+#[test]
+fn no_replica_is_promoted_that_copied_the_empty_master_while_a_hook_ran() {
+    let mut group = filled(ServerKind::Redis, 2, &Options::new());
+    let name = group.master.addr();
+    let hook = Script::new("until [ -e go ]; do kill -0 $PPID || exit; sleep 0.01; done");
+    let flag = hook.flag("before_failover_script");
+    let daemon = guard(
+        &group,
+        &["-check_interval=5000", "-crash_down_time=3", "-before_failover_timeout_ms=30000", &flag],
+    );
+    settle(&daemon, &name, &group);
+    for _ in 0..3 {
+        wait_until_whole(&daemon, &name, &group);
+        let before = failovers(&daemon, &name).len();
+        std::fs::remove_file(hook.file("go")).ok();
+        std::fs::remove_file(group.master.dir().join("data/dump.rdb")).ok();
+        wait_for_gap_in_retries(&group);
+        crash(&mut group.master);
+        for replica in &group.replicas {
+            wait_until("it has copied the empty master", PATIENCE, || {
+                replica.try_cmd(&["DBSIZE"]).ok().filter(|keys| keys == "0")
+            });
+        }
+        std::fs::write(hook.file("go"), "").expect("the directory is ours");
+        wait_until("the history reports the loss", PATIENCE, || {
+            let has_ended = |entry: &&Value| entry["outcome"] != "running";
+            (failovers(&daemon, &name).iter().filter(has_ended).count() > before).then_some(())
+        });
+        for replica in &group.replicas {
+            assert_eq!(times_called(replica, &["replicaof", "slaveof"]), 0);
+        }
+        group.master.cmd(&["SET", "after", "the restart"]);
+        fill(&group);
+    }
 }

@@ -1,6 +1,7 @@
 //! Whether a promotion that was decided is still due when it is about to be sent, and taking the decision back.
 
 use super::Failover;
+use super::doubt::report_age_max;
 use super::promote::{has_deleted_data, master_serves, may_have_changed, note_attempt};
 use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
@@ -75,6 +76,9 @@ impl Failover {
         if is_resumed && !plan.read_all(see.term.since()) {
             return false;
         }
+        if seen.death == Death::Emptied && !is_resumed && !self.confirm_not_wiped(plan, saga) {
+            return false;
+        }
         let is_stale = may_have_served_since_election(see, seen);
         if is_stale && !plan.read_all(self.noticed_at(see.now).max(seen.down)) {
             return false;
@@ -96,6 +100,29 @@ impl Failover {
         let Some(why) = why_outdated(see, saga, seen, is_late) else { return true };
         self.elect_again(plan, saga, why);
         false
+    }
+
+    /// Whether the candidate has not copied the emptied master while a hook or the commit was slow. If it has, the next one
+    /// takes its place in the same failover: asking the hooks again would give that one the time to copy, too.
+    fn confirm_not_wiped(&mut self, plan: &mut Plan<'_>, saga: &Saga) -> bool {
+        let (see, target) = (plan.see, &saga.target);
+        let committed_at = self.noticed_at(see.now);
+        let since = committed_at - report_age_max(see, Death::Emptied);
+        let Some(facts) = plan.read_anywhere(target, since) else {
+            // A slow candidate may have the only copy.
+            let until = committed_at + see.policy.corroboration_timeout;
+            if see.now < until {
+                plan.wake_at(until);
+            }
+            return see.now >= until;
+        };
+        // One that still waits for the copy has its data, whatever offset it reports.
+        let is_wiped = facts.link_up() && Some(facts.offset) < see.record.offset_elected(target);
+        if is_wiped {
+            let why = format!("it has copied {} since it was elected", see.record.master);
+            self.abandon(plan, false, why);
+        }
+        !is_wiped
     }
 
     /// Whether the candidate still has its data, as far as its last answer shows.

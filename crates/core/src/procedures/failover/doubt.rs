@@ -130,13 +130,7 @@ fn recount_master(plan: &mut Plan<'_>) -> bool {
 /// The time from which the replicas' reports about the master count, given when they were asked. Reports expire: after a wait
 /// for a veto, a candidate or a commit, all replicas are asked again.
 fn reports_count_since(see: &See<'_>, death: Death, asked_at: Time) -> Time {
-    let timeout = see.policy.corroboration_timeout;
-    let age_max = match death {
-        // Replicas that still had the data may be wiped by now.
-        Death::Emptied => timeout / 4,
-        Death::Refusing | Death::Hung | Death::Unreachable | Death::Loading => timeout * 2,
-    };
-    let age_max = age_max + time_to_ask_all(see);
+    let (timeout, age_max) = (see.policy.corroboration_timeout, report_age_max(see, death));
     // A network path that has recovered may have been down for the replicas too, and they may have caught up since.
     let missed = see.master().and_then(Watch::reached_at).is_some_and(|reached| reached > asked_at);
     let asked_at = if missed || see.now > asked_at + age_max { see.now } else { asked_at };
@@ -149,6 +143,17 @@ fn reports_count_since(see: &See<'_>, death: Death, asked_at: Time) -> Time {
     // once, a moment before the host refuses the next connection.
     let refused = see.master_refused_since();
     refused.map_or(asked_at, |refused| asked_at.max(refused - timeout))
+}
+
+/// How long the report of a replica holds after a death of this kind.
+pub(super) fn report_age_max(see: &See<'_>, death: Death) -> Duration {
+    let timeout = see.policy.corroboration_timeout;
+    let age_max = match death {
+        // Replicas that still had the data may be wiped by now.
+        Death::Emptied => timeout / 4,
+        Death::Refusing | Death::Hung | Death::Unreachable | Death::Loading => timeout * 2,
+    };
+    age_max + time_to_ask_all(see)
 }
 
 /// How long it takes to renew all the evidence for a decision. This does not count towards the age of a server's report, or one
