@@ -157,6 +157,16 @@ impl<'a> Plan<'a> {
         Some(Self { see, token: see.ctx.leadership.token()?, orders, notes: Vec::new() })
     }
 
+    /// Whether `until` is still ahead, and then asks for another decision at that time. Asking for one in the past would keep
+    /// the node busy.
+    pub(crate) fn waits_until(&mut self, until: Time) -> bool {
+        let is_ahead = self.see.now < until;
+        if is_ahead {
+            self.wake_at(until);
+        }
+        is_ahead
+    }
+
     fn note(&mut self, note: Note) {
         self.notes.push(note);
     }

@@ -22,12 +22,11 @@ impl Plan<'_> {
         let round_trip = watch.last_round_trip().unwrap_or_default().min(policy.command_timeout);
         let timeout = policy.corroboration_timeout.max(round_trip * (ROUND_TRIPS_TO_REPLY + 1));
         let until = watch.keys_asked().unwrap_or(now) + timeout;
-        if now >= until {
+        if !self.waits_until(until) {
             return false;
         }
         let since = watch.standing_since().max(watch.process_since());
         self.note(Note::CountKeys { addr: addr.clone(), since });
-        self.wake_at(until);
         true
     }
 

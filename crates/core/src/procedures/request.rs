@@ -179,9 +179,9 @@ impl OpenRequest {
             ChangeKind::Switchover { timeout } => request.asked + REPLICAS_AWAITED + timeout,
             ChangeKind::Failover { .. } => request.asked + REPLICAS_AWAITED,
         };
-        if see.now < until {
-            plan.wake_at(until);
-        } else if let Some((_, history)) = plan.close_saga(Outcome::Done) {
+        if !plan.waits_until(until)
+            && let Some((_, history)) = plan.close_saga(Outcome::Done)
+        {
             self.answer(plan, result(see, decided, &history));
         }
     }

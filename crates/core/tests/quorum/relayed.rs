@@ -85,6 +85,24 @@ fn the_only_one_is_awaited_while_it_is_slow() {
 }
 
 #[test]
+fn one_that_obeys_late_and_is_lost_before_its_keys_are_counted_keeps_no_timer_busy() {
+    let mut desk = Desk::new();
+    desk.servers.extend([(REPLICA, replica(down())), (OTHER, Server::Refuses)]);
+    desk.kill_master_alone();
+    pass_with_reports(&mut desk, 900, &orphan());
+    let [(REPLICA, Command::Promote { .. }, _, id)] = desk.commands[..] else { panic!("one") };
+    desk.servers.insert(REPLICA, Server::Silent);
+    let (facts, _) = promoted().facts.expect("it was read");
+    let facts = Box::new(Facts { asked_at: desk.now, keys: None, ..*facts });
+    let result = CommandResult::Done { facts, warnings: Vec::new() };
+    desk.handle(Event::Commanded { group: group(), id, result });
+    // The wait for the count outlasts the deadline of the promotion.
+    assert_eq!(desk.view().master, addr(MASTER));
+    desk.pass(300);
+    assert_eq!((desk.view().master, desk.epoch()), (addr(REPLICA), 1));
+}
+
+#[test]
 fn one_that_obeys_an_abandoned_promotion_is_demoted() {
     let mut desk = while_it_is_promoted();
     end_commands(&mut desk, &CommandResult::Unknown("no reply".to_owned()));

@@ -110,11 +110,7 @@ impl Failover {
         let since = committed_at - report_age_max(see, Death::Emptied);
         let Some(facts) = plan.read_anywhere(target, since) else {
             // A slow candidate may have the only copy.
-            let until = committed_at + see.policy.corroboration_timeout;
-            if see.now < until {
-                plan.wake_at(until);
-            }
-            return see.now >= until;
+            return !plan.waits_until(committed_at + see.policy.corroboration_timeout);
         };
         // One that still waits for the copy has its data, whatever offset it reports.
         let is_wiped = facts.link_up() && Some(facts.offset) < see.record.offset_elected(target);
@@ -180,8 +176,9 @@ impl Failover {
         // The new process may yet prove to be an instance that has not answered this node so far.
         let until = see.term.since() + see.policy.max_down_time;
         let has_unseen = see.watches.values().any(|watch| watch.state() == State::Unknown);
-        if self.candidate.may_be_promoted() && is_restarted && has_unseen && see.now < until {
-            return plan.wake_at(until);
+        let is_unclear = self.candidate.may_be_promoted() && is_restarted && has_unseen;
+        if is_unclear && plan.waits_until(until) {
+            return;
         }
         let mut entry = see.record.draft();
         if self.candidate.may_be_promoted() && !is_restarted {

@@ -45,7 +45,8 @@ impl Failover {
         self.advance_promotion(plan, saga);
         if let Stage::Promoting(promotion) = self.stage {
             let deadline = promotion.deadline(&plan.see.policy, plan);
-            plan.wake_at(deadline);
+            // The key count of a candidate that has obeyed is awaited beyond the deadline.
+            plan.waits_until(deadline);
         }
     }
 

@@ -77,9 +77,7 @@ impl Failover {
     /// Whether the hooks have to answer before anything else is done. Hooks that time out are ignored.
     pub(crate) fn poll_hooks(&mut self, plan: &mut Plan<'_>) -> bool {
         let Stage::Vetting(Vetting { id, deadline, .. }) = self.stage else { return false };
-        if plan.see.now < deadline {
-            plan.wake_at(deadline);
-        } else {
+        if !plan.waits_until(deadline) {
             self.vetted(plan, id, None);
         }
         true
