@@ -47,8 +47,11 @@ impl TrueMaster {
         seen: &Observation<'_>,
         truth: &Truth<'_>,
     ) -> Result<(), String> {
-        if let Observation::Sent { addr, command: Command::Promote { at_least, .. }, .. } = seen
+        if let Observation::Sent { addr, command, .. } = seen
+            && let Command::Promote { run_id, at_least, .. } = command
             && let Some(server) = truth.index(addr)
+            // A command on the connection to a process that has ended does not reach the next one.
+            && run_id.as_ref().is_none_or(|id| *id == truth.servers[server].run_id_text())
             // A server that rejects the program executes none of its commands.
             && truth.servers[server].probe_fault().is_none()
             // A server that is loading a full copy is checked first, and gets no command.
