@@ -50,7 +50,7 @@ fn the_group_keeps_its_one_master_if_all_replicas_have_copied_it() {
 #[test]
 fn a_candidate_that_is_silent_is_awaited_only_for_a_moment() {
     let mut desk = copied_by(&[], |desk| desk.hang(2));
-    assert_eq!(promoted(&desk), []);
+    assert!(promoted(&desk).is_empty());
     desk.pass(250);
     assert_eq!(promoted(&desk).first(), Some(&2));
 }
