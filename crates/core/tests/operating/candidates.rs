@@ -4,11 +4,6 @@ use failover_core::view::Severity;
 
 use super::desk::*;
 
-fn promoted(desk: &Desk) -> Vec<u16> {
-    let promotions = desk.commands.iter().filter(|(_, it)| matches!(it, Command::Promote { .. }));
-    promotions.map(|(port, _)| *port).collect()
-}
-
 #[test]
 fn another_process_at_the_address_of_the_candidate_is_not_promoted() {
     let mut desk = Desk::new();

@@ -100,6 +100,12 @@ pub(crate) fn addr(port: u16) -> Addr {
     Addr::new("127.0.0.1", port).expect("an address")
 }
 
+/// The servers that were told to become the master, in that order.
+pub(crate) fn promoted(desk: &Desk) -> Vec<u16> {
+    let promotions = desk.commands.iter().filter(|(_, it)| matches!(it, Command::Promote { .. }));
+    promotions.map(|(port, _)| *port).collect()
+}
+
 pub(crate) fn group() -> GroupName {
     GroupName::from(&addr(1))
 }

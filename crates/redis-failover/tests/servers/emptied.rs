@@ -360,7 +360,7 @@ fn no_replica_is_promoted_that_copied_the_empty_master_while_a_hook_ran() {
             });
         }
         std::fs::write(hook.file("go"), "").expect("the directory is ours");
-        wait_until("the history reports the loss", PATIENCE, || {
+        wait_until("another failover has ended", PATIENCE, || {
             let has_ended = |entry: &&Value| entry["outcome"] != "running";
             (failovers(&daemon, &name).iter().filter(has_ended).count() > before).then_some(())
         });

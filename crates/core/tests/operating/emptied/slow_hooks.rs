@@ -18,11 +18,6 @@ fn copied_by(copies: &[u16], then: impl FnOnce(&mut Desk)) -> Desk {
     desk
 }
 
-fn promoted(desk: &Desk) -> Vec<u16> {
-    let promotions = desk.commands.iter().filter(|(_, of)| matches!(of, Command::Promote { .. }));
-    promotions.map(|(port, _)| *port).collect()
-}
-
 #[test]
 fn a_candidate_that_kept_its_data_is_promoted_at_once() {
     let desk = copied_by(&[3], |_| {});
