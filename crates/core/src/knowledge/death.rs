@@ -149,16 +149,14 @@ impl See<'_> {
             }
             Death::Emptied if self.doubts_undated_dump(watch) && watch.keys_least() != Some(0) => {
                 format!(
-                    "the master {master} restarted {} ago with {}, and may lack writes that its replicas have: it keeps no \
+                    "the master {master} restarted with {}, and may lack writes that its replicas have: it keeps no \
                      append-only file, and does not report how old its data are",
-                    ago(self.now, watch.process_since()),
                     describe_keys(watch)
                 )
             }
             Death::Emptied => format!(
-                "the master {master} restarted {} ago without its data or with older data: it has {}, and other instances \
-                 have more",
-                ago(self.now, watch.process_since()),
+                "the master {master} restarted without its data or with older data: it has {}, and another instance has \
+                 data that it lacks",
                 describe_keys(watch)
             ),
         }

@@ -77,6 +77,20 @@ fn writes_to_a_candidate_that_was_promoted_by_hand_meanwhile_do_not_hide_what_it
 }
 
 #[test]
+fn the_reason_of_a_failover_describes_the_master_at_the_end_of_a_slow_hook() {
+    for fail in [Desk::kill, Desk::hang] {
+        let (mut desk, _) = with_slow_hooks(fail, |desk| {
+            desk.kill(1);
+            desk.pass(1_200);
+        });
+        desk.pass(1_000);
+        let failover = desk.of_kind(Kind::Failover)[0];
+        assert_eq!(failover.cause, "MasterCrashed");
+        assert!(failover.reason.contains("connection refused for 12"), "{}", failover.reason);
+    }
+}
+
+#[test]
 fn a_hook_that_kills_a_silent_master_is_asked_only_once() {
     let (desk, asked) = with_slow_hooks(Desk::hang, |desk| {
         desk.pass(1_000);

@@ -7,6 +7,7 @@ use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::contest::Contest;
 use crate::knowledge::death::SeenDeath;
+use crate::knowledge::diagnosis::Diagnosis;
 use crate::knowledge::elect::{IS_FLUSHED, elect_successor, is_ahead};
 use crate::knowledge::identity::same_process;
 use crate::mutation::Mutation;
@@ -168,7 +169,13 @@ impl Failover {
             // If it came back without its data, the failover goes on: to decide it again would take longer than its replicas
             // need to copy what is left.
             if !see.reign.is_being_checked() {
-                self.undo(plan, &format!("{master} answers as master again"));
+                let why = match saga.history.cause == Diagnosis::MasterRestartedEmpty.name() {
+                    true => {
+                        "no instance that can be promoted is known to have more data now".to_owned()
+                    }
+                    false => format!("{master} answers as master again"),
+                };
+                self.undo(plan, &why);
             }
             return;
         };

@@ -17,6 +17,7 @@ use crate::knowledge::elect::{Election, elect_successor};
 use crate::plan::Plan;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Revision, Saga, Step};
 use crate::time::{Time, millis};
+use crate::watch::Death;
 
 /// A failover that hooks are asked about.
 #[derive(Debug)]
@@ -24,6 +25,8 @@ pub(super) struct Vetting {
     id: CommandId,
     /// The entry that decides it.
     decision: Box<GroupEntry>,
+    /// What is remarkable about the candidate: [`Election::note`].
+    note: Option<String>,
     /// The revision that the decision was made from.
     made_from: Revision,
     deadline: Time,
@@ -60,6 +63,7 @@ impl Failover {
             return Err(why.to_owned());
         }
         self.hold.end();
+        let note = election.note.clone();
         let history = begin_history(see, seen, self.noticed_at(see.now), election);
         let reason = history.reason.as_str().into();
         let decision = see.open_saga(&candidate, history);
@@ -70,7 +74,7 @@ impl Failover {
         let deadline = deadline + see.policy.command_timeout;
         plan.wake_at(deadline);
         let (decision, made_from) = (Box::new(decision), see.record.revision());
-        self.enter(plan, Stage::Vetting(Vetting { id, decision, made_from, deadline }));
+        self.enter(plan, Stage::Vetting(Vetting { id, decision, note, made_from, deadline }));
         Ok(())
     }
 
@@ -90,18 +94,20 @@ impl Failover {
         if vetting.id != id {
             return;
         }
-        let is_current = vetting.made_from == see.record.revision() && see.sees_dead().is_some();
-        let mut decision = GroupEntry::clone(&vetting.decision);
+        let seen = see.sees_dead().filter(|_| vetting.made_from == see.record.revision());
+        let (mut decision, note) = (GroupEntry::clone(&vetting.decision), vetting.note.clone());
         self.stop(plan);
         let is_fit = |saga: &Saga| {
             let is_same = see.run_id_of(&saga.target) == saga.target_run_id;
             is_same && see.serves(&saga.target) && see.eligible(&saga.target).is_ok()
         };
-        let Some(mut saga) = decision.saga.take().filter(|saga| is_current && is_fit(saga)) else {
+        let Some((mut saga, seen)) = decision.saga.take().filter(is_fit).zip(seen) else {
             // The master came back, the group changed, or the candidate did. Another election finds the next one.
             let why = "asking the hooks again, because the group changed meanwhile";
             return plan.block_briefly(why.to_owned());
         };
+        // The words of the election are outdated after a slow hook.
+        describe_failure(see, seen.death, note.as_deref(), &mut saga.history);
         let at_ms = millis(see.now.since(saga.history.started_at));
         let (name, node, note) = ("vetted".to_owned(), see.ctx.me.clone(), veto.clone());
         saga.history.steps.push(Step { name, addr: None, at_ms, node, note });
@@ -169,8 +175,6 @@ fn begin_history(
     };
     let mut history = HistoryEntry {
         epoch: see.record.epoch + 1,
-        // The diagnosis that is shown may be from before the death, or be about the replicas.
-        cause: Diagnosis::of_death(seen.death).name().to_owned(),
         started_at: seen.first_sign,
         bytes_possibly_lost: election.behind_bytes,
         steps: vec![
@@ -179,10 +183,18 @@ fn begin_history(
             step("dead_agreed", see.now),
         ],
         ranking: election.ranking,
-        ..see.new_history(Kind::Failover, see.describe_death(seen.death))
+        ..see.new_history(Kind::Failover, String::new())
     };
-    if let Some(note) = election.note {
-        history.add_reason(&note);
-    }
+    describe_failure(see, seen.death, election.note.as_deref(), &mut history);
     history
+}
+
+/// Sets the cause and the reason of a failover to what is wrong with the master now.
+fn describe_failure(see: &See<'_>, death: Death, note: Option<&str>, history: &mut HistoryEntry) {
+    // The diagnosis that is shown may be from before the death, or be about the replicas.
+    history.cause = Diagnosis::of_death(death).name().to_owned();
+    history.reason = see.describe_death(death);
+    if let Some(note) = note {
+        history.add_reason(note);
+    }
 }

@@ -43,6 +43,15 @@ fn the_group_keeps_its_one_master_if_all_replicas_have_copied_it() {
 }
 
 #[test]
+fn a_failover_that_finds_no_data_left_says_that_it_was_undone_for_this_reason() {
+    let mut desk = copied_by(&[2, 3], |_| {});
+    desk.pass(3000);
+    let HistoryEntry { outcome, reason, .. } = desk.of_kind(Kind::Failover)[0];
+    assert_eq!(*outcome, Outcome::Undone);
+    assert!(reason.ends_with("can be promoted is known to have more data now"), "{reason}");
+}
+
+#[test]
 fn a_candidate_that_is_silent_is_awaited_only_for_a_moment() {
     let mut desk = copied_by(&[], |desk| desk.hang(2));
     assert!(promoted(&desk).is_empty());
