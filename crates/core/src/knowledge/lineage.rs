@@ -36,11 +36,21 @@ pub(crate) fn lineage<'a>(contest: &'a Contest<'_>) -> Vec<&'a ReplicationId> {
         return history_of_complete_copy(contest).into_iter().chain(recorded).chain(own).collect();
     }
     let copy = history_of_first_copy(contest).or_else(|| history_of_complete_copy(contest));
-    // What the master reported after a copy was first seen is newer than that copy.
     let after_copy = copy.and_then(|id| first_seen(&contest.watches, id)).and_then(|seen| {
-        contest.facts_as_master().filter(|facts| facts.asked_at > seen)?.replication_id.as_ref()
+        contest
+            .facts_as_master()
+            .filter(|facts| is_newer_than(facts, seen))?
+            .replication_id
+            .as_ref()
     });
     after_copy.into_iter().chain(copy).chain(own).chain(recorded).collect()
+}
+
+/// Whether the history that a master reported is newer than another one, which a replica had at `seen`. A master with a backlog
+/// needs a restart to begin a new history, so its report still holds a moment later.
+fn is_newer_than(master: &Facts, seen: Time) -> bool {
+    let holds_for = if master.lacks_backlog() { Duration::ZERO } else { NOT_BACK_WITHIN };
+    master.asked_at + holds_for > seen
 }
 
 /// The history that the recorded master began for its first replica, when it died before it was read again: a replica that

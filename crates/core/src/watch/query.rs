@@ -92,6 +92,12 @@ impl Watch {
         self.process_since
     }
 
+    /// The same, or the start of the silence before that. The process may have served clients while this node did not reach it.
+    pub(crate) fn process_may_serve_since(&self) -> Time {
+        let earliest = self.comeback().and_then(|comeback| comeback.earliest);
+        earliest.map_or(self.process_since, |at| at.min(self.process_since))
+    }
+
     /// Since when this node has known the instance.
     pub(crate) fn watched_since(&self) -> Time {
         self.watched_since

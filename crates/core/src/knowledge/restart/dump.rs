@@ -53,15 +53,15 @@ impl See<'_> {
         is_newer && other.replication_id.is_some() && !self.has_outgrown(restarted, master, other)
     }
 
-    /// Whether more was written to the master since its restart than an instance has beyond its dump. A pause can delay
-    /// the verdict for that long.
+    /// Whether more was written to the master since its restart than an instance has beyond its dump. A pause of the group can
+    /// delay the verdict for that long, and so can a partition.
     fn has_outgrown(&self, restarted: &Watch, master: &Facts, other: &Facts) -> bool {
         let Some(loaded) = master.second_offset.filter(|_| master.is_master()) else {
             return false;
         };
         // A history that does not continue the dump's has counted from zero.
         let lacks = other.offset.checked_sub(loaded).unwrap_or(other.offset);
-        self.now >= restarted.process_since() + DUMP_DOUBT
+        self.now >= restarted.process_may_serve_since() + DUMP_DOUBT
             && master.offset.saturating_sub(loaded) > lacks
     }
 

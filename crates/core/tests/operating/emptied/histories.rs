@@ -296,3 +296,51 @@ fn a_dump_of_an_earlier_history_counts_until_more_was_written_than_it_lacks() {
         assert_eq!(desk.master(), master, "at offset {offset}");
     }
 }
+
+/// The master restarts from a dump of an earlier history, which lacks 50 bytes. It reaches this offset while the node gets no
+/// answer from it. No replica copies it.
+fn found_with_old_dump(offset: u64, silent_ms: u64) -> Desk {
+    let max_down_time = Duration::from_secs(60);
+    let mut desk = Desk::with(Policy { max_down_time, ..Policy::default() });
+    desk.server(1).history = "newer".to_owned();
+    desk.servers.values_mut().for_each(|server| server.offset = 150);
+    desk.pass(3000);
+    desk.servers.values_mut().for_each(|server| server.broken = true);
+    desk.hang(1);
+    desk.handle(Event::Ended { addr: addr(1) });
+    desk.pass(silent_ms);
+    let master = desk.server(1);
+    (master.mood, master.life) = (Mood::Serves, 1);
+    (master.history, master.offset) = ("restarted".to_owned(), offset);
+    (master.second, master.second_offset) = (Some("h0".to_owned()), Some(100));
+    desk.pass(3000);
+    desk
+}
+
+#[test]
+fn a_master_that_has_outgrown_its_old_dump_before_it_is_read_keeps_its_new_writes() {
+    assert_eq!(found_with_old_dump(50_000, 20_000).master(), 1);
+    assert_eq!(found_with_old_dump(120, 20_000).master(), 2, "the dump lacks more");
+}
+
+#[test]
+fn a_master_that_has_just_loaded_an_old_dump_is_replaced_whatever_was_written_since() {
+    assert_eq!(found_with_old_dump(50_000, 1000).master(), 2);
+}
+
+#[test]
+fn a_history_that_a_replica_had_while_the_master_ran_with_another_is_not_the_newest() {
+    let mut desk = Desk::new();
+    desk.server(3).broken = true;
+    desk.pass(3000);
+    // It finishes loading a copy from an earlier process of the master, which no node has read.
+    let late = desk.server(3);
+    (late.history, late.offset) = ("earlier".to_owned(), 200);
+    // Both are read at the same moment.
+    for port in [1, 3] {
+        desk.handle(Event::Ended { addr: addr(port) });
+    }
+    desk.kill(1);
+    desk.pass(3000);
+    assert_eq!(desk.master(), 2, "3 lacks all writes to the last process");
+}
