@@ -160,7 +160,7 @@ impl Schedule {
     }
 
     /// The shorter of the last two waits, because a single late reply proves nothing.
-    fn usual_wait(&self) -> Duration {
+    pub(crate) fn usual_wait(&self) -> Duration {
         self.waits[0].min(self.waits[1])
     }
 

@@ -47,6 +47,19 @@ impl<'a> Plan<'a> {
         facts
     }
 
+    /// Whether the recorded master was read a moment ago, and after any sign of trouble; asks it if not. An instance that is
+    /// pointed at a master which has restarted empty loses its data, and a late answer may be from before that restart.
+    pub(crate) fn confirm_master(&mut self) -> bool {
+        let (see, master) = (self.see, &self.see.record.master);
+        let Some(watch) = see.master() else { return false };
+        let age_max = match see.reached_by(master) {
+            Some(_) => see.policy.testimony_age_max,
+            None => watch.usual_answer_within(&see.policy).min(see.policy.testimony_age_max),
+        };
+        let trouble = watch.trouble_since().unwrap_or_default();
+        self.read_anywhere(master, trouble.max(see.now - age_max)).is_some()
+    }
+
     /// Reads all instances that some node reaches, unless they were read since `since`. Returns whether all have answered or
     /// timed out.
     pub(crate) fn read_all(&mut self, since: Time) -> bool {

@@ -260,7 +260,7 @@ impl Progress {
                 returned.push(addr);
             }
         }
-        if returned.is_empty() || !confirm_master(plan) {
+        if returned.is_empty() || !plan.confirm_master() {
             return;
         }
         self.waiting.retain(|addr| !returned.contains(&addr));
@@ -287,7 +287,7 @@ impl Progress {
     fn start_next(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         while self.waiting.iter().any(|addr| self.has_room_for(see, addr))
-            && confirm_master(plan)
+            && plan.confirm_master()
             && let Some(addr) = self.take_next(plan)
         {
             // Another server may have got the address while it waited. And the new master may have copied, right before it
@@ -342,15 +342,6 @@ impl Progress {
         );
         plan.publish(What::RepointFailed { addr: addr.clone() }, sentence);
     }
-}
-
-/// Whether the new master was read a moment ago, and after any sign of trouble; asks it if not. It may be dead, and come back
-/// empty.
-fn confirm_master(plan: &mut Plan<'_>) -> bool {
-    let see = plan.see;
-    let trouble = see.master().and_then(Watch::trouble_since).unwrap_or_default();
-    let since = trouble.max(see.now - see.policy.testimony_age_max);
-    plan.read_anywhere(&see.record.master, since).is_some()
 }
 
 /// Why no more replicas are pointed at the new master.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Watch;
 use crate::instance::Facts;
 use crate::policy::Policy;
-use crate::schedule::Condition;
+use crate::schedule::{Condition, ROUND_TRIPS_TO_REPLY};
 use crate::time::Time;
 use crate::view::{How, State};
 
@@ -27,6 +27,11 @@ impl Watch {
     /// About the longest time between two probes while it is lost.
     pub(crate) fn probe_gap(&self, policy: &Policy) -> Duration {
         self.schedule.probe_gap(policy)
+    }
+
+    /// The time within which an answer arrives unless it is held up, also on a new connection.
+    pub(crate) fn usual_answer_within(&self, policy: &Policy) -> Duration {
+        policy.corroboration_timeout + self.schedule.usual_wait() * ROUND_TRIPS_TO_REPLY
     }
 
     /// There is a sign of life. Only the answer to a probe ends a silence, and the next regular one may come too late.

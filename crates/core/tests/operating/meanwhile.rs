@@ -397,3 +397,23 @@ fn a_replica_that_restarts_with_its_old_master_before_its_link_is_up_is_told_aga
     assert_eq!(desk.servers[&3].follows, Some(2));
     assert!(desk.entry().saga.is_none());
 }
+
+#[test]
+fn a_replica_is_not_pointed_at_a_master_whose_last_answer_was_long_on_its_way() {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    desk.kill(1);
+    desk.pass(5_000);
+    assert_eq!(desk.master(), 2);
+    desk.commands.clear();
+    // The network holds back the answer of the master, and the news that it has restarted empty.
+    let answer = desk.facts(2);
+    desk.hang(2);
+    desk.server(3).mood = Mood::Serves;
+    desk.pass(400);
+    desk.answer_late(2, answer);
+    assert!(!was_commanded(&desk, 3), "{:?}", desk.commands);
+    replace(&mut desk, 2, 0);
+    desk.pass(1_000);
+    assert_eq!((desk.master(), desk.servers[&3].keys), (3, 10));
+}

@@ -73,7 +73,9 @@ impl Repair {
     /// What is next when an instance is pointed at the recorded master.
     fn next_of_replica(&mut self, plan: &mut Plan<'_>, target: &Addr) -> Result<Next, String> {
         let see = plan.see;
-        let Some(facts) = read_master(plan) else { return Ok(Next::Wait) };
+        let Some(facts) = read_master(plan).filter(|_| plan.confirm_master()) else {
+            return Ok(Next::Wait);
+        };
         if !facts.is_master() {
             return Err(format!("the recorded master {} is a replica now", see.record.master));
         }
