@@ -45,6 +45,7 @@ impl FencedOut {
         };
         let Some(recorded) = truth.recorded else { return Ok(()) };
         self.replaced[recorded] = None;
+        self.note_followers(truth);
         match seen {
             Observation::Committed { before: Some(before) } if before.master != entry.master => {
                 let fenced = before
@@ -88,6 +89,17 @@ impl FencedOut {
         Ok(())
     }
 
+    /// While any server follows a replaced master, its writes are replicated. The time counts from the end of that.
+    fn note_followers(&mut self, truth: &Truth<'_>) {
+        for (server, replaced) in self.replaced.iter_mut().enumerate() {
+            if let Some((since, _)) = replaced
+                && truth.servers.iter().any(|other| other.role() == ModelRole::Replica(server))
+            {
+                *since = truth.now;
+            }
+        }
+    }
+
     /// A server acknowledged a write.
     fn check_acknowledgement(
         &mut self,
@@ -97,11 +109,9 @@ impl FencedOut {
     ) -> Result<(), String> {
         let Some((since, life)) = self.replaced[server] else { return Ok(()) };
         let is = &truth.servers[server];
-        let followed = truth.servers.iter().any(|other| other.role() == ModelRole::Replica(server));
         let forgot = is.life() != life && !is.settings().rewrites;
-        // If any server follows this one, its writes are replicated.
-        if followed || forgot || truth.changed_by_hand[server] {
-            self.replaced[server] = followed.then_some((truth.now, life));
+        if forgot || truth.changed_by_hand[server] {
+            self.replaced[server] = None;
             return Ok(());
         }
         let since = truth.now.since(since);
