@@ -160,5 +160,8 @@ fn facts(facts: &Facts) -> String {
     }
     let id = facts.replication_id.as_ref().and_then(|id| id.0.get(..4)).unwrap_or("none");
     let _ = write!(text, ", offset {} in {id}", facts.offset);
+    if let Some(keys) = facts.keys {
+        let _ = write!(text, ", {keys} keys");
+    }
     text
 }

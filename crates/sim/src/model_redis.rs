@@ -41,7 +41,7 @@ use conns::OpenConnection;
 pub(crate) use conns::{conn_base, opener};
 pub use disk::Disk;
 pub use message::Denial;
-pub(crate) use message::{Effect, Message, ServerMessage, StreamPiece};
+pub(crate) use message::{Effect, Message, ServerMessage, StreamPiece, WARM_UP_SEQ};
 pub(crate) use probe_fault::ProbeFault;
 use replication::{MasterLink, ReplicaFeed};
 pub(crate) use values::Values;
@@ -277,8 +277,8 @@ impl Server {
             return;
         }
         // The host accepts connections even if the server hangs.
-        if let Message::Probe { conn, connect: true, asked_at, .. } = &message {
-            self.accept(now, *conn, *asked_at);
+        if let Message::Probe { conn, connect: true, .. } = &message {
+            self.accept(now, *conn);
             out.push(Effect::Reply(ServerMessage::Accepted { conn: *conn }));
         }
         if let Some(wordless) = self.probe_fault
@@ -302,8 +302,8 @@ impl Server {
 
     fn dispatch(&mut self, now: Time, message: Message, fresh_id: u64, out: &mut Vec<Effect>) {
         match message {
-            Message::Probe { conn, connect, seq, asked_at } => {
-                self.answer_probe(now, conn, connect, (seq, asked_at), out);
+            Message::Probe { conn, seq, asked_at, .. } => {
+                self.answer_probe(now, conn, (seq, asked_at), out);
             }
             // Its host resets a connection that it has dropped. Other commands time out soon enough without that.
             Message::Command { conn, command, .. }

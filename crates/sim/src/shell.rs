@@ -16,7 +16,7 @@ use failover_core::instance::Facts;
 use failover_core::node::{GroupName, Token};
 use failover_core::time::Time;
 
-use crate::model_redis::{Conn, Message, ServerMessage};
+use crate::model_redis::{Conn, Message, ServerMessage, WARM_UP_SEQ};
 use crate::twin::Twinned;
 
 mod in_flight;
@@ -35,8 +35,6 @@ const WARM_AGE_MAX: Duration = Duration::from_millis(200);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a fresh connection may stay silent until another one is opened in its place.
 const FRESH_AGE_MAX: Duration = Duration::from_millis(1500);
-/// The probe that only warms a connection.
-const WARM_UP_SEQ: ProbeSeq = 0;
 
 /// A command on its way.
 #[derive(Clone, Debug)]

@@ -204,7 +204,7 @@ impl Stage {
     ) -> Option<Result<(), &'static str>> {
         let conn: Conn = self.next_id();
         let asked_at = self.now;
-        self.deliver(index, Message::Probe { conn, connect: true, seq: 0, asked_at });
+        self.deliver(index, Message::Probe { conn, connect: true, seq: 1, asked_at });
         self.command_result = None;
         let command = command.clone();
         self.deliver(

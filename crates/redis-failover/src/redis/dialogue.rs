@@ -287,6 +287,11 @@ impl Dialogue {
         Ok(())
     }
 
+    /// Makes the next probe read the number of keys.
+    pub(super) fn repeat_key_count(&mut self) {
+        self.keys = KeyCount::default();
+    }
+
     /// Notes a setting that this program has just changed, so that it does not have to be read.
     pub(super) fn note_min_replicas(&mut self, set: Option<MinReplicas>) {
         self.min_replicas = set;

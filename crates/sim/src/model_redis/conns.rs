@@ -13,7 +13,7 @@ pub(super) struct OpenConnection {
     /// By the server's clock.
     since: Time,
     /// When the key count was last requested on this connection, by the node's clock.
-    pub(super) keys_at: Time,
+    pub(super) keys_at: Option<Time>,
 }
 
 /// The first connection number of one process of a node.
@@ -30,7 +30,7 @@ pub(crate) fn opener(conn: Conn) -> (usize, u32) {
 
 impl Server {
     /// Its host accepts a connection.
-    pub(super) fn accept(&mut self, now: Time, conn: Conn, asked_at: Time) {
+    pub(super) fn accept(&mut self, now: Time, conn: Conn) {
         // Connections that a node abandoned while the server hung are never closed. They must not displace those of other nodes.
         let of_node = self.conns.iter().filter(|(other, _)| opener(**other).0 == opener(conn).0);
         if self.conns.len() >= CONNS_MAX
@@ -38,7 +38,7 @@ impl Server {
         {
             self.conns.remove(&oldest);
         }
-        self.conns.insert(conn, OpenConnection { since: now, keys_at: asked_at });
+        self.conns.insert(conn, OpenConnection { since: now, keys_at: None });
     }
 
     /// A node has closed a connection.

@@ -11,6 +11,9 @@ use failover_core::time::Time;
 
 use super::{Conn, Disk, StoredWrite, Value};
 
+/// The probe that only warms a connection before a command. The core ignores its answer, so it takes no key count.
+pub(crate) const WARM_UP_SEQ: ProbeSeq = 0;
+
 /// One piece of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StreamPiece {

@@ -11,7 +11,7 @@ use failover_core::time::Time;
 
 use super::{
     Conn, Denial, Disk, Effect, MasterLink, ModelRole, OpenConnection, ProcessState, Server,
-    ServerMessage, Settings, StoredWrite,
+    ServerMessage, Settings, StoredWrite, WARM_UP_SEQ,
 };
 use crate::names::{fixed_server, name_of, server_by_name};
 
@@ -189,14 +189,14 @@ impl Server {
         &mut self,
         now: Time,
         conn: Conn,
-        connect: bool,
         (seq, asked_at): (ProbeSeq, Time),
         out: &mut Vec<Effect>,
     ) {
         let Some(OpenConnection { keys_at, .. }) = self.conns.get_mut(&conn) else { return };
-        let counted = connect || asked_at.since(*keys_at) >= KEYS_INTERVAL;
+        let is_due = keys_at.is_none_or(|at| asked_at.since(at) >= KEYS_INTERVAL);
+        let counted = is_due && seq != WARM_UP_SEQ;
         if counted {
-            *keys_at = asked_at;
+            *keys_at = Some(asked_at);
         }
         let mut facts = Box::new(self.probed_facts(now, asked_at));
         if counted && !self.is_ledisdb() {

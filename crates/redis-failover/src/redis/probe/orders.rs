@@ -151,6 +151,11 @@ async fn own_answer(
         let frame = connection.receive().await?;
         let reply = connection.dialogue.handle_reply(frame, clock.now())?;
         if let ReplyMeaning::Probe(OWN_PROBE, outcome) = reply {
+            // The core ignores this answer.
+            if matches!(&outcome, Probed::Replied { facts: Some(facts), .. } if facts.keys.is_some())
+            {
+                connection.dialogue.repeat_key_count();
+            }
             return Ok(outcome);
         }
         answered.push(reply);

@@ -218,6 +218,28 @@ fn a_command_for_another_process_changes_nothing() {
     });
 }
 
+/// The core ignores the probe that checks a connection before a command, and with it the count.
+#[tokio::test]
+async fn a_key_count_that_was_read_before_a_command_is_repeated_with_the_next_probe() {
+    let server = Server::start(ServerKind::Redis, &Options::new());
+    server.cmd(&["SET", "key", "value"]);
+    let mut driver = LendingLoop::of(&server);
+    driver.order(1, None, Command::Unpause);
+    while !matches!(driver.next().await.0, Event::Commanded { .. }) {}
+    for expected in [Some(1), None] {
+        driver.probe();
+        let facts = loop {
+            if let Event::Probed { seq, outcome: Probed::Replied { facts, .. }, .. } =
+                driver.next().await.0
+                && seq == driver.seq
+            {
+                break facts.expect("it answers");
+            }
+        };
+        assert_eq!(facts.keys, expected);
+    }
+}
+
 #[tokio::test]
 async fn a_command_that_opens_the_connection_does_not_follow_an_outdated_name() {
     let server =
