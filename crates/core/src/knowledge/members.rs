@@ -30,7 +30,7 @@ struct Member {
     interim: Option<Interim>,
     /// It accepted writes as a second master and has not loaded a full copy since, and servers of its kind do not detect that.
     has_diverged: bool,
-    /// The master has listed it ever since it was down, so the list may show a link that has ended.
+    /// The master has listed it ever since it was down or refused a connection, so the list may show a link that has ended.
     has_stale_listing: bool,
     /// The key count of the last process at this address that belonged to the group and has ended. Other processes do not
     /// count, or a foreign server would vouch for itself by restarting.
@@ -127,7 +127,8 @@ impl Members {
             } else if watch.current().is_some() {
                 member.second_master = None;
             }
-            if member.has_stale_listing || watches.is_down(addr) {
+            if member.has_stale_listing || watches.is_down(addr) || watch.refused_since().is_some()
+            {
                 let master = watches.facts(&entry.master);
                 member.has_stale_listing = master.is_some_and(|it| entry.is_listed_by(it, addr));
             }

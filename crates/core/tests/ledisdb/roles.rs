@@ -124,6 +124,18 @@ fn an_outdated_list_vouches_only_for_a_replica_with_the_offset_of_the_master() {
 }
 
 #[test]
+fn a_list_is_outdated_also_if_the_replica_restarts_before_it_counts_as_down() {
+    let mut desk = Desk::new();
+    desk.policy.crash_down_time = desk.policy.max_down_time;
+    desk.another_leader();
+    desk.pass(3000);
+    desk.server(2).is_listed = true;
+    desk.kill(2);
+    start_with_unknown_master(&mut desk, 2, 40);
+    assert!(desk.entry().instances[&addr(1)].names.is_empty(), "the master got a stranger's name");
+}
+
+#[test]
 fn a_replica_that_reconnects_as_a_master_is_not_treated_as_a_manual_change() {
     let mut desk = Desk::new();
     desk.starts(3, None);
