@@ -162,6 +162,24 @@ fn the_only_candidate_is_not_awaited_when_the_master_is_back_with_its_data() {
     assert_eq!(desk.master(), 2, "the next failure is handled at once");
 }
 
+/// No second master is demoted while a failover is open.
+#[test]
+fn the_only_candidate_of_a_forced_failover_is_awaited_only_if_the_master_is_down() {
+    for (is_down, status) in [(false, StatusView::Active), (true, StatusView::FailingOver)] {
+        let mut desk = Desk::new();
+        desk.kill(3);
+        (desk.server(2).ignores_commands, desk.server(2).priority) = (true, 0);
+        desk.pass(3_000);
+        if is_down {
+            desk.kill(1);
+        }
+        desk.ask_for_failover(Some(2), true);
+        desk.pass(3_000);
+        assert_eq!((desk.view().status, desk.master()), (status, 1));
+        assert!(promoted(&desk).contains(&2));
+    }
+}
+
 #[test]
 fn the_only_candidate_is_awaited_when_the_master_is_back_without_its_data() {
     let mut desk = with_a_stuck_candidate();

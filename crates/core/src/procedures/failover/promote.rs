@@ -69,7 +69,7 @@ impl Failover {
         };
         let may_repeat = !is_in_flight(plan)
             && see.now < since + see.policy.promote_timeout
-            && needs_successor(see, saga);
+            && (saga.forced || needs_successor(see));
         // A candidate that stays a replica would otherwise be told as fast as it answers.
         let repeat_at = unknown_at.unwrap_or(since) + see.policy.resend_pause();
         match unknown_at.and_then(|at| plan.read_anywhere(target, at)) {
@@ -335,15 +335,15 @@ fn is_in_flight(orders: &Orders) -> bool {
 fn is_only_candidate(see: &See<'_>, saga: &Saga) -> bool {
     let rest =
         Contest { tried: &saga.attempts, left_out: &[&saga.target], ..see.contest_since_trouble() };
-    needs_successor(see, saga)
+    needs_successor(see)
         && see.is_up(&saga.target)
         && elect(&rest).chosen.is_none()
         && see.has_time_left()
 }
 
 /// Whether the recorded master still has to be replaced. If it is back with its data, a promotion would discard its new writes.
-fn needs_successor(see: &See<'_>, saga: &Saga) -> bool {
-    saga.forced || !master_serves(see) || see.unsettled_restart().is_some()
+fn needs_successor(see: &See<'_>) -> bool {
+    !master_serves(see) || see.unsettled_restart().is_some()
 }
 
 /// Whether the recorded master came back with its data while its candidates failed. Then no other instance is promoted, and
