@@ -62,6 +62,22 @@ fn a_master_whose_name_is_moved_to_a_named_replica_stays_the_master() {
     assert!(desk.repointed.contains(&on_host("b")), "it would follow itself under that name");
 }
 
+#[test]
+fn a_master_whose_name_is_moved_to_a_replica_that_has_just_restarted_stays_the_master() {
+    let mut desk = group_of_three();
+    desk.keys.extend([(ip(1), 1000), (ip(2), 0), (ip(3), 1000)]);
+    desk.stop(&[2]);
+    desk.start("b", 2, Role::Replica { master: ip(1), link: Link::Syncing });
+    desk.histories.insert(ip(2), "invented at its start");
+    desk.pass(30);
+    desk.sockets.insert(on_host("a"), ip(2));
+    desk.may_follow = Some(ip(1));
+    desk.handle(Event::Ended { addr: on_host("a") });
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
+    assert_eq!((&desk.entry().master, desk.entry().epoch), (&ip(1), 0));
+}
+
 /// Unlike a replica of the master, it does not show that the master still runs at its former address.
 #[test]
 fn a_master_that_restarts_at_a_new_address_as_a_replica_of_its_replica_keeps_its_name() {

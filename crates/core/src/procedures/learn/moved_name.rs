@@ -56,7 +56,7 @@ impl MovedName {
             && there.facts_since(since).is_some_and(is_master)
         {
             entry.split_moved_name(name, watch.last_address(), former);
-            let what = format!("{name} leads to a server outside the group now");
+            let what = format!("{name} leads to another server now");
             let reason = format!("{what}; the master still runs, and is monitored as {former}");
             plan.warn(name, format!("clients that connect to {name} do not reach the master: point that name at {former} again"));
             plan.propose(what, entry, Some(see.replica_event(see.now, see.ctx.me, name, reason)));
@@ -76,7 +76,6 @@ impl MovedName {
         let is_free =
             |addr: &Addr| see.record.instance_of(addr).is_none_or(|holder| holder == name);
         if Some(process) == self.searched_for.as_ref()
-            || !is_free(socket)
             || !has_linked_replica(see, watch)
             || see.record.instances.len() >= INSTANCES_PER_GROUP_MAX
         {
