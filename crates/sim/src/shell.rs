@@ -71,6 +71,8 @@ struct ServerConnections {
     main: Option<MainConnection>,
     fresh: Option<FreshConnection>,
     probe: Option<(ProbeSeq, bool)>,
+    /// The last probe that was sent, on either connection.
+    newest_probe: ProbeSeq,
     commands: VecDeque<SentCommand>,
     in_flight: Option<CommandInFlight>,
     snapshots: Vec<Snapshot>,
@@ -126,6 +128,7 @@ impl Shell {
             main: None,
             fresh: None,
             probe: None,
+            newest_probe: 0,
             commands: VecDeque::new(),
             in_flight: None,
             snapshots: Vec::new(),
@@ -293,6 +296,7 @@ impl Shell {
         outputs: &mut Vec<ShellOutput>,
     ) {
         let line = &mut self.targets[target];
+        line.newest_probe = seq;
         // A connection that is silent for long may have lost its peer.
         let lost = line.fresh.take_if(|fresh| {
             let patience = if fresh.accepted { FRESH_AGE_MAX } else { CONNECT_TIMEOUT };

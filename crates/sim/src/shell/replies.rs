@@ -118,6 +118,10 @@ impl Shell {
                 main.note_run_id(facts.as_deref());
                 line.main = is_authenticated(&health).then_some(main);
                 outputs.push(replied(&line.addr, newest, health, facts, socket));
+                if line.newest_probe > newest {
+                    // It was sent on the connection that is closed now. The daemon repeats it, too.
+                    line.probe.get_or_insert((line.newest_probe, false));
+                }
             }
             ServerMessage::Done { .. } => {}
         }
