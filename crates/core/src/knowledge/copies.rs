@@ -174,12 +174,10 @@ impl See<'_> {
 
     /// Whether a replica said that it had more than its master has, before that one was asked.
     pub(crate) fn was_ahead_of_master(&self, watch: &Watch, facts: &Facts) -> bool {
-        let master = self.master_facts();
-        let said_at = watch.last_reply().filter(|at| *at >= facts.asked_at);
-        let before = master.zip(said_at).is_some_and(|(master, at)| {
+        let before = self.master_facts().is_some_and(|master| {
             // An instance that gets no writes, from clients or from a master, still has what it reported.
             let stands = !master.is_master() && !master.link_up();
-            stands || at <= master.asked_at
+            stands || watch.offset_known_at() <= master.asked_at
         });
         before && self.is_ahead_of_master(facts)
     }

@@ -423,3 +423,18 @@ fn an_emptied_master_is_not_said_to_replay_a_log_that_is_empty_or_out_of_reach()
         assert!(why.contains(advice), "{why}");
     }
 }
+
+/// Until then the group looks healthy, and a switchover to the replica would claim to lose nothing.
+#[test]
+fn a_replica_that_returns_with_its_data_replaces_an_emptied_master_before_the_next_check() {
+    let mut desk = Desk::new();
+    for port in [2, 3, 1] {
+        desk.kill(port);
+    }
+    desk.starts(1, None);
+    desk.server(1).offset = 5;
+    desk.pass(3000);
+    desk.starts(3, Some(1));
+    desk.handle(Event::Ended { addr: addr(3) });
+    assert_eq!(desk.master(), 3);
+}
