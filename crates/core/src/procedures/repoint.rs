@@ -371,7 +371,7 @@ fn can_follow(see: &See<'_>, addr: &Addr) -> bool {
         && watch.last_reply().is_some()
         && !watch.facts().is_some_and(Facts::reads_copy)
         // It would refuse the command, and only count as failed. It is pointed at the master when it serves.
-        && !matches!(watch.how(), How::Loading | How::Auth)
+        && !matches!(watch.how(), How::Loading | How::Busy | How::Auth)
         // A full copy is a repair of its own: one after the other, and longer than a failover.
         && see.copy_state(addr).is_none()
         // An instance that was never seen attached may be the master of another group, and so may one that was given the

@@ -36,3 +36,18 @@ fn a_healthy_master_is_replaced_by_force_alone() {
     assert_eq!(desk.told[..2], [("promote", REPLICA), ("follow", MASTER)]);
     assert_eq!(desk.view().master, addr(REPLICA));
 }
+
+/// The script may end right before the command arrives, and the keys of that server were not compared with the new master's.
+#[test]
+fn a_replica_that_is_blocked_by_a_script_is_pointed_at_the_new_master_only_when_it_answers() {
+    let mut desk = Desk::new();
+    desk.server(REPLICA).is_busy = true;
+    desk.pass(3_000);
+    desk.kill(MASTER);
+    desk.fail_over(Some(OTHER), true, false);
+    desk.pass(3_000);
+    assert_eq!(desk.told, [("promote", OTHER)]);
+    desk.server(REPLICA).is_busy = false;
+    desk.pass(3_000);
+    assert_eq!(desk.told[1..], [("follow", REPLICA)]);
+}
