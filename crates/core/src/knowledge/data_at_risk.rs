@@ -40,7 +40,7 @@ impl See<'_> {
         // A server that is busy with a full copy reports no count, but has at least what it has loaded.
         let loaded = other.facts().filter(|_| counts_writes).map(|facts| facts.offset);
         let elsewhere = self.facts_from_other_node(addr).and_then(|(_, facts)| facts.keys);
-        let keys = elsewhere.or(other.keys_now()).or(loaded)?;
+        let keys = elsewhere.or(other.keys_now().max(loaded))?;
         // A promotion gives up what the replica lacked, unless that is almost everything. Where writes are counted, a replica
         // with less than half is only promoted by force.
         let was_given_up =

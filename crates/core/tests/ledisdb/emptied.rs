@@ -438,3 +438,19 @@ fn a_replica_that_returns_with_its_data_replaces_an_emptied_master_before_the_ne
     desk.handle(Event::Ended { addr: addr(3) });
     assert_eq!(desk.master(), 3);
 }
+
+#[test]
+fn what_a_replica_has_loaded_from_another_server_counts_although_it_was_empty_before() {
+    let mut desk = Desk::new();
+    for port in [2, 3, 1] {
+        desk.kill(port);
+        desk.server(port).offset = 0;
+    }
+    desk.starts(3, Some(2));
+    desk.pass(3000);
+    (desk.server(3).link, desk.server(3).offset) = (Link::Syncing, 1000);
+    desk.pass(1000);
+    desk.starts(1, None);
+    desk.pass(30_000);
+    assert!(desk.told(3).is_empty(), "{:#?}", desk.log);
+}
