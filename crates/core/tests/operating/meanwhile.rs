@@ -86,7 +86,9 @@ fn the_reason_of_a_failover_describes_the_master_at_the_end_of_a_slow_hook() {
         desk.pass(1_000);
         let failover = desk.of_kind(Kind::Failover)[0];
         assert_eq!(failover.cause, "MasterCrashed");
-        assert!(failover.reason.contains("connection refused for 12"), "{}", failover.reason);
+        let refused_ms = failover.reason.split_once("connection refused for ");
+        let refused_ms = refused_ms.and_then(|(_, rest)| rest.split_once(" ms")?.0.parse().ok());
+        assert!(matches!(refused_ms, Some(1_200..1_300_u32)), "{}", failover.reason);
     }
 }
 
