@@ -237,7 +237,7 @@ fn a_replica_that_missed_the_failover_is_brought_to_the_new_master() {
 }
 
 #[test]
-fn a_driver_that_demotes_nobody_leaves_two_masters_and_is_caught() {
+fn a_driver_that_sends_no_demotions_leaves_two_masters_and_is_caught() {
     let mut world = healthy(&Options { wrong: Some(DriverMistake::RefuseFollow), ..options() });
     world.inject(Fault::Kill(0));
     until_replaced(&mut world, SECOND);

@@ -366,7 +366,7 @@ fn the_ten_second_wait_restarts_under_a_new_leadership_and_after_a_pause() {
 }
 
 #[test]
-fn an_old_master_of_this_groups_history_returns_also_with_replicas_that_nobody_knows() {
+fn an_old_master_with_the_groups_history_is_demoted_although_it_has_unknown_replicas() {
     let mut desk = Desk::new();
     desk.hang(1);
     desk.pass(5_000);

@@ -172,7 +172,7 @@ fn a_master_at_the_address_of_a_server_that_saved_its_replica_role_is_left_alone
 
 /// 127.0.0.1 is a different server on each host.
 #[test]
-fn a_leader_that_finds_another_server_at_the_address_of_the_master_promotes_nobody() {
+fn a_leader_that_finds_another_server_at_the_address_of_the_master_promotes_no_replica() {
     let mut desk = Desk::new();
     // At that address, this node finds a replica of the recorded master.
     desk.servers.insert(99, desk.servers[&1].clone());
@@ -185,7 +185,7 @@ fn a_leader_that_finds_another_server_at_the_address_of_the_master_promotes_nobo
 }
 
 #[test]
-fn the_recorded_process_is_not_taken_for_another_server_whoever_feeds_it() {
+fn the_recorded_process_is_recognised_as_the_replica_of_an_unknown_server() {
     let mut desk = Desk::new();
     desk.servers.insert(99, desk.servers[&1].clone());
     desk.server(1).follows = Some(99);

@@ -130,7 +130,7 @@ fn a_replica_that_follows_a_former_master_by_a_host_name_is_pointed_at_the_new_o
 }
 
 #[test]
-fn a_chain_through_a_host_name_that_nobody_knows_is_reported() {
+fn a_chain_through_an_unknown_host_name_is_reported() {
     let mut desk =
         Desk::new(&[(3, master_of(&[1])), (1, replica_of(3)), (2, replica_of_name("db"))]);
     let spec = GroupSpec { name: None, master: addr(3), replicas: vec![addr(2)] };

@@ -105,7 +105,7 @@ fn a_pause_outlasts_the_end_of_every_node() {
 
 /// The pause expires while there is no leader. The next leader ends it, and does the pending work.
 #[test]
-fn a_pause_that_ends_while_nobody_leads_is_over_for_the_next_leader() {
+fn a_pause_that_ends_without_a_leader_is_over_for_the_next_leader() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let mut cluster = guard(&group, &[]);

@@ -363,7 +363,7 @@ fn a_backlog_is_measured_in_seconds_of_writes() {
 }
 
 #[test]
-fn a_rare_ping_matters_only_when_nobody_writes() {
+fn a_rare_ping_matters_only_without_writes() {
     let mut ward = TestGroup::healthy();
     ward.set(0, Parameter::PingPeriod, "30");
     ward.assert_only(Code::SlowPing, FindingSeverity::Warning, Some("10.0.0.1:1"));

@@ -157,7 +157,7 @@ async fn a_recorded_connection_cannot_be_played_again() {
 }
 
 #[tokio::test]
-async fn garbage_is_closed_and_disturbs_nobody() {
+async fn garbage_is_closed_and_disturbs_no_other_connection() {
     let node = PeerNode::start(None).await;
     let peers = peers(None);
     assert_eq!(say(&peers, &node.addr, "x").await, echo("x"));
