@@ -20,6 +20,7 @@ pub(crate) mod conclusion;
 pub(crate) mod context;
 mod failovers;
 mod members;
+mod partners;
 mod record;
 pub(crate) mod reign;
 pub(crate) mod second_master;

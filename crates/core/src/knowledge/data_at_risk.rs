@@ -25,11 +25,21 @@ impl See<'_> {
         let (master, keys) = (&self.record.master, self.keys_at_risk(addr)?);
         Some(format!(
             "{addr} has {}, but {master}, the recorded master, was never seen with more than {}: it is not told to follow, \
-             which would delete its data; a forced failover to it keeps the data, and pointing it at {master} or \
-             forgetting it gives them up",
+             which would delete its data. Keep them with a forced failover to it, or give them up by pointing it at {master} \
+             or forgetting it. {}",
             self.manners().amount(keys),
-            self.keys_of_master()?.most
+            self.keys_of_master()?.most,
+            self.describe_end_of_protection(keys)
         ))
+    }
+
+    /// The warning about an instance that is protected only because its `keys` are far more than the master has. That must end,
+    /// or an old master that has accepted many writes would stay a second one.
+    pub(super) fn describe_end_of_protection(&self, keys: u64) -> String {
+        let (master, half) = (&self.record.master, self.manners().amount(keys / EMPTY_SHARE));
+        format!(
+            "Decide soon, or pause the group: it will be told to follow when {master} has {half}"
+        )
     }
 
     /// The key count of an instance, if most keys would be lost when it follows the recorded master. If the master's

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::copies::awaits_full_copy;
 use super::identity::follows_recorded;
+use super::partners::Partners;
 use super::second_master::SecondMaster;
 use super::watches::Watches;
 use crate::addr::Addr;
@@ -35,6 +36,8 @@ struct Member {
     /// The key count of the last process at this address that belonged to the group and has ended. Other processes do not
     /// count, or a foreign server would vouch for itself by restarting.
     keys_left: u64,
+    /// Set while the server at this address has nothing in common with the group. Rarely set.
+    partners: Option<Box<Partners>>,
     /// The last history that it copied from another server under the master's name. Only a live link shows that.
     stranger_history: Option<ReplicationId>,
 }
@@ -133,6 +136,10 @@ impl Members {
                 member.has_stale_listing = master.is_some_and(|it| entry.is_listed_by(it, addr));
             }
             member.update_interim(entry, watches, addr, watch);
+            match watch.facts().filter(|facts| entry.is_unrelated(facts)) {
+                Some(facts) => member.partners.get_or_insert_default().update(facts),
+                None => member.partners = None,
+            }
         }
     }
 
@@ -180,6 +187,12 @@ impl Members {
     /// Whether an instance was seen to copy this history from a server outside the group.
     pub(super) fn is_stranger_history(&self, id: &ReplicationId) -> bool {
         self.0.values().any(|member| member.stranger_history.as_ref() == Some(id))
+    }
+
+    /// The master or the replicas that the unrelated server with these facts had last.
+    pub(super) fn partners(&self, addr: &Addr, facts: &Facts) -> &[Addr] {
+        let partners = self.0.get(addr).and_then(|member| member.partners.as_ref());
+        partners.map_or(&[], |partners| partners.of(facts))
     }
 
     /// How many keys the group is known to have left at an address.

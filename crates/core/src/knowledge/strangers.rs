@@ -91,13 +91,20 @@ impl See<'_> {
             return None;
         }
         if known.may_return_as_master() {
+            if let Some(partner) = self.unknown_partner(addr, facts) {
+                return Some(format!(
+                    "{addr} has replicated with {partner}, which does not belong to this group, and may be a different server \
+                     now: forget it if it is, or point it at {master} if its data can go"
+                ));
+            }
             let (keys, most) =
                 self.holds_more_than_ever(addr).filter(|_| !self.is_counted_after_master(addr))?;
             return Some(format!(
                 "{addr} was a master of this group and has {keys} {holds} now, but there were never more than {most}: \
                  following {master} would delete its data. Forget it if it is a different server now. If not, keep its \
-                 data with a forced failover to it, or point it at {master} to drop them",
-                holds = manners.holds
+                 data with a forced failover to it, or point it at {master} to drop them. {deadline}",
+                holds = manners.holds,
+                deadline = self.describe_end_of_protection(keys)
             ));
         }
         if self.record.shares_history(facts) {
@@ -140,6 +147,7 @@ impl See<'_> {
         let may_be_another_server = is_ambiguous && !self.record.shares_history(facts)
             || self.source_group_of(facts).is_some()
             || self.has_only_unknown_replicas(facts)
+            || self.unknown_partner(addr, facts).is_some()
             || self.exceeds_group(addr, keys).is_some();
         let is_second = facts.is_master() && facts.run_id.is_some() && !same_process(facts, master);
         is_second
@@ -151,6 +159,15 @@ impl See<'_> {
     /// Whether a new process answers at an address, and neither its history nor its master connects it with the group.
     pub(crate) fn is_unrelated(&self, addr: &Addr) -> bool {
         self.facts_of(addr).is_some_and(|facts| self.record.is_unrelated(facts))
+    }
+
+    /// One of the servers that the server with these facts had last as its master or replicas, if none of them is known here.
+    fn unknown_partner(&self, addr: &Addr, facts: &Facts) -> Option<&Addr> {
+        let partners = self.members.partners(addr, facts);
+        let is_known = |partner| self.record.instance_called(partner).is_some();
+        partners
+            .first()
+            .filter(|_| self.record.is_unrelated(facts) && !partners.iter().any(is_known))
     }
 
     /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that

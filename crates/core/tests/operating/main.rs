@@ -16,6 +16,7 @@ mod pauses;
 mod replicas;
 mod reports;
 mod settings;
+mod strangers;
 mod stuck;
 mod swapped;
 #[path = "../common/timers.rs"]

@@ -42,6 +42,33 @@ fn another_teams_replica_at_the_address_of_a_dead_one_keeps_its_data() {
     });
 }
 
+#[test]
+fn another_teams_replica_at_an_old_masters_address_keeps_its_data_when_it_is_promoted() {
+    on_each_kind(|kind| {
+        let mut group = Group::start(kind, 1);
+        let theirs = Server::start(kind, &Options::new());
+        theirs.cmd(&["SET", "whose", "theirs"]);
+        let name = group.master.addr();
+        let daemon = guard(&group, &["-check_interval=100"]);
+        group.master.kill9();
+        wait_for_failover(&daemon, &name);
+        let stranger = &mut group.master;
+        stranger.restart_as_replica_of(&theirs);
+        stranger.wait_for_link(&theirs);
+        let wait_until_told = |words: &str| {
+            daemon.wait_for(&name, PATIENCE, |view| {
+                let why = view["diagnosis"]["not_acting_because"].as_str();
+                why.is_some_and(|why| why.contains(&format!("{words} {}", theirs.addr())))
+            });
+        };
+        wait_until_told("follows");
+        stranger.promote_by_hand();
+        wait_until_told("has replicated with");
+        assert_eq!(stranger.role(), "master");
+        assert!(stranger.cmd(&["GET", "whose"]).contains("theirs"));
+    });
+}
+
 const PORT: u16 = 6379;
 
 /// Two groups take their addresses from one pool, as containers do.

@@ -30,6 +30,23 @@ fn an_old_master_with_data_is_not_demoted_to_one_that_came_back_empty() {
 }
 
 #[test]
+fn the_diagnosis_says_when_the_protection_of_an_old_master_with_more_data_ends() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    desk.pass(2_000);
+    desk.server(1).keys = 5_000;
+    desk.start(1);
+    desk.server(2).keys = 2_499;
+    desk.pass(60_000);
+    let why = desk.view().diagnosis.not_acting_because.unwrap_or_default();
+    assert!(why.ends_with("will be told to follow when 127.0.0.1:2 has 2500 keys"), "{why}");
+    assert_eq!(desk.servers[&1].follows, None);
+    desk.server(2).keys = 2_500;
+    desk.pass(3_000);
+    assert_eq!(desk.servers[&1].follows, Some(2));
+}
+
+#[test]
 fn a_returned_master_is_demoted_or_kept_by_a_fresh_key_count_of_the_new_one() {
     for (filled, demoted) in [(5000, true), (10, false)] {
         let mut desk = Desk::new();
