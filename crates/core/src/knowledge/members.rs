@@ -137,7 +137,7 @@ impl Members {
             }
             member.update_interim(entry, watches, addr, watch);
             match watch.facts().filter(|facts| entry.is_unrelated(facts)) {
-                Some(facts) => member.partners.get_or_insert_default().update(facts),
+                Some(facts) => member.partners.get_or_insert_default().update(entry, facts),
                 None => member.partners = None,
             }
         }
@@ -189,10 +189,9 @@ impl Members {
         self.0.values().any(|member| member.stranger_history.as_ref() == Some(id))
     }
 
-    /// The master or the replicas that the unrelated server with these facts had last.
-    pub(super) fn partners(&self, addr: &Addr, facts: &Facts) -> &[Addr] {
-        let partners = self.0.get(addr).and_then(|member| member.partners.as_ref());
-        partners.map_or(&[], |partners| partners.of(facts))
+    /// The unknown master or replicas that an unrelated server at this address has had.
+    pub(super) fn partners(&self, addr: &Addr) -> Option<&Partners> {
+        self.0.get(addr)?.partners.as_deref()
     }
 
     /// How many keys the group is known to have left at an address.

@@ -1,14 +1,16 @@
-//! The master or the replicas that a server had last, while it has nothing in common with the group.
+//! The unknown master or replicas of a server that has nothing in common with the group.
 //!
-//! Such a server may be a stranger, or an old master that has loaded an append-only file. Its partners tell the two apart, but it
-//! can lose them: it is promoted, or its replica restarts. So they are remembered for [`super::strangers`].
+//! Such a server may be a stranger, or an old master that has loaded an append-only file. Its partners tell the two apart, but that
+//! sign can pass: it is promoted, its replica restarts, or an outdated replica of the group connects to it. So they are remembered
+//! for [`super::strangers`].
 
 use std::sync::Arc;
 
 use crate::addr::Addr;
 use crate::instance::{Facts, ReplicationId};
+use crate::record::GroupEntry;
 
-/// The last partners of one server.
+/// The partners that one server had when the group last knew none of them.
 #[derive(Debug, Default)]
 pub(super) struct Partners {
     addrs: Vec<Addr>,
@@ -18,17 +20,20 @@ pub(super) struct Partners {
 
 impl Partners {
     /// Takes in a reading, which may be of another server than the last one.
-    pub(super) fn update(&mut self, facts: &Facts) {
+    pub(super) fn update(&mut self, entry: &GroupEntry, facts: &Facts) {
         let addrs = facts.follows().map_or(facts.replicas(), std::slice::from_ref);
-        if !addrs.is_empty() || !self.is_same_server(facts) {
+        if first_if_all_unknown(entry, addrs).is_some() {
             addrs.clone_into(&mut self.addrs);
+        } else if !self.is_same_server(facts) {
+            self.addrs.clear();
         }
         (self.run_id, self.history) = (facts.run_id.clone(), facts.replication_id.clone());
     }
 
-    /// The partners, if these facts are of the same server.
-    pub(super) fn of(&self, facts: &Facts) -> &[Addr] {
-        if self.is_same_server(facts) { &self.addrs } else { &[] }
+    /// One of the partners of the server with these facts, unless the group has learned since that it or one of them is a member.
+    pub(super) fn unknown(&self, entry: &GroupEntry, facts: &Facts) -> Option<&Addr> {
+        first_if_all_unknown(entry, &self.addrs)
+            .filter(|_| self.is_same_server(facts) && entry.is_unrelated(facts))
     }
 
     /// Whether these facts are of the same process, or of one that has loaded its dump.
@@ -36,4 +41,8 @@ impl Partners {
         let histories = [&facts.replication_id, &facts.second_replication_id];
         facts.run_id == self.run_id || histories.contains(&&self.history)
     }
+}
+
+fn first_if_all_unknown<'a>(entry: &GroupEntry, addrs: &'a [Addr]) -> Option<&'a Addr> {
+    addrs.first().filter(|_| addrs.iter().all(|addr| entry.instance_called(addr).is_none()))
 }

@@ -161,13 +161,9 @@ impl See<'_> {
         self.facts_of(addr).is_some_and(|facts| self.record.is_unrelated(facts))
     }
 
-    /// One of the servers that the server with these facts had last as its master or replicas, if none of them is known here.
+    /// A server outside the group that the server with these facts has had as its master or replica.
     fn unknown_partner(&self, addr: &Addr, facts: &Facts) -> Option<&Addr> {
-        let partners = self.members.partners(addr, facts);
-        let is_known = |partner| self.record.instance_called(partner).is_some();
-        partners
-            .first()
-            .filter(|_| self.record.is_unrelated(facts) && !partners.iter().any(is_known))
+        self.members.partners(addr)?.unknown(&self.record, facts)
     }
 
     /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that

@@ -75,6 +75,18 @@ fn a_foreign_master_is_still_left_alone_when_it_restarts_from_its_dump() {
 }
 
 #[test]
+fn a_foreign_master_is_still_left_alone_when_a_replica_of_the_group_connects_to_it() {
+    let mut desk = beside_a_stranger(|desk| desk.server(OUTSIDE).follows = Some(1));
+    // It restarts with a configuration file from before the failover.
+    desk.kill(3);
+    (desk.server(3).life, desk.server(3).follows) = (1, Some(1));
+    desk.server(3).mood = Mood::Serves;
+    desk.handle(Event::Ended { addr: addr(1) });
+    desk.pass(20_000);
+    assert_eq!((told(&desk), desk.servers[&3].follows), (vec![3], Some(2)), "{}", why(&desk));
+}
+
+#[test]
 fn a_foreign_replica_is_still_left_alone_when_it_is_promoted() {
     assert_left_alone(beside_a_promoted_replica());
 }
