@@ -97,19 +97,21 @@ impl RoutedGroup {
 
     /// Whether a replica has its data from a server outside the group. An unknown address alone does not show that, because it may
     /// be another name of the master, or of the one before. A known host name does not exclude it, because it may have been
-    /// outdated when the replica connected.
+    /// outdated when the replica connected. Neither does the address of a second master, which may be another server now.
     pub(crate) fn follows_stranger(&self, addr: &str) -> bool {
         let find = |addr: &str| self.instances.iter().find(|instance| *instance.addr == *addr);
         let Some((replica, master)) = find(addr).zip(find(&self.master)) else { return false };
-        let mut own = self
-            .instances
-            .iter()
-            .filter(|one| one.role == "master" || one.eligible)
-            .chain([master]);
-        let is_linked_name = |of: &str| {
-            replica.link.as_deref() == Some("up") && of.parse::<Addr>().is_ok_and(|of| of.is_name())
+        let Some(of) = replica.follows.as_deref() else { return false };
+        let is_linked = replica.link.as_deref() == Some("up");
+        let is_second_master = |one: &RoutedInstance| {
+            one.role == "master" && one.state == State::Up && one.addr != self.master
         };
-        replica.follows.as_ref().is_some_and(|of| find(of).is_none() || is_linked_name(of))
+        let copies_second_master = is_linked && find(of).is_some_and(is_second_master);
+        let is_linked_name = is_linked && of.parse::<Addr>().is_ok_and(|of| of.is_name());
+        let is_own =
+            |one: &&RoutedInstance| one.eligible || one.role == "master" && !copies_second_master;
+        let mut own = self.instances.iter().filter(is_own).chain([master]);
+        (find(of).is_none() || is_linked_name || copies_second_master)
             && master.replication_id.is_some()
             && own.all(|one| one.replication_id != replica.replication_id)
     }
@@ -137,6 +139,27 @@ mod tests {
                 { "addr": "10.0.0.1:1", "role": "master", "state": "up", "replication_id": of_master },
                 { "addr": "old:1", "role": "master", "state": "down", "replication_id": "old" },
                 { "addr": "r:1", "role": "replica", "state": "up", "link": "up", "follows": follows, "replication_id": history },
+            ] });
+            let group: RoutedGroup = serde_json::from_value(group).expect("it is a group");
+            assert_eq!(group.readable(0).count(), usize::from(is_read), "{case:?}");
+        }
+    }
+
+    #[test]
+    fn a_replica_of_a_second_master_is_read_only_if_it_has_the_data_of_the_group() {
+        for case @ (history, is_eligible, is_master_eligible, is_read) in [
+            ("second", false, false, false),
+            ("ours", false, false, true),
+            // It has missed a failover, and follows the old master.
+            ("second", true, false, true),
+            // Another program has promoted its master, and its own priority is 0.
+            ("second", false, true, true),
+        ] {
+            let group = json!({ "master": "10.0.0.1:1", "status": "active", "instances": [
+                { "addr": "10.0.0.1:1", "role": "master", "state": "up", "replication_id": "ours" },
+                { "addr": "10.0.0.2:1", "role": "master", "state": "up", "replication_id": "second", "eligible": is_master_eligible },
+                { "addr": "10.0.0.3:1", "role": "replica", "state": "up", "link": "up", "follows": "10.0.0.2:1",
+                  "replication_id": history, "eligible": is_eligible },
             ] });
             let group: RoutedGroup = serde_json::from_value(group).expect("it is a group");
             assert_eq!(group.readable(0).count(), usize::from(is_read), "{case:?}");

@@ -290,6 +290,39 @@ fn no_reader_is_sent_to_another_server_at_the_address_of_a_replica() {
 }
 
 #[test]
+fn no_reader_is_sent_to_a_replica_that_has_copied_another_server_at_an_address_of_the_group() {
+    let mut group = Group::start(ServerKind::Redis, 2);
+    let theirs = Server::start(ServerKind::Redis, &Options::new());
+    theirs.cmd(&["SET", "whose", "theirs"]);
+    group.master.cmd(&["SET", "whose", "ours"]);
+    let port = Port::take();
+    let daemon = guard_by_file(&(front_config(&group, &port) + "role = 'prefer-replica'\n"));
+    wait_until_guarded(&daemon, GROUP, &group.addrs());
+    // Otherwise the replica would be repaired at once.
+    assert_eq!(daemon.post(&format!("/v1/groups/{GROUP}/pause"), "").status, 200);
+    let [stranger, replica] = &mut group.replicas[..] else { panic!("there are two replicas") };
+    stranger.kill9();
+    stranger.restart_as_replica_of(&theirs);
+    stranger.wait_for_link(&theirs);
+    stranger.promote_by_hand();
+    replica.replica_of(stranger);
+    replica.wait_for_link(stranger);
+    daemon.wait_for(GROUP, PATIENCE, |view| {
+        let mut instances = view["instances"].as_array().into_iter().flatten();
+        view["diagnosis"]["name"] == "TwoMasters"
+            && instances.any(|one| one["follows"] == stranger.addr() && one["link"] == "up")
+    });
+    assert_eq!(daemon.get(&format!("/v1/instances/{}/replica", replica.addr())).status, 503);
+    let reads_ours = || {
+        let whose = redis::cmd("GET").arg("whose").query(&mut connect(port.number()));
+        whose.is_ok_and(|whose: String| whose == "ours")
+    };
+    // A change without a line in the log reaches the front within a second.
+    wait_until("the front has left the replica", PATIENCE, || reads_ours().then_some(()));
+    holds_for(Duration::from_millis(1500), "readers get the data of the group", reads_ours);
+}
+
+#[test]
 fn the_log_says_why_the_clients_of_a_front_get_no_server() {
     let (mut group, port) = (Group::start(ServerKind::Redis, 0), Port::take());
     let misspelled = "[[front]]\nlisten = '127.0.0.1:0'\ngroup = 'shpo'\n";
