@@ -81,3 +81,16 @@ fn an_old_master_that_restarts_empty_before_it_follows_gets_a_full_copy() {
     desk.pass(10_000);
     assert_eq!(desk.told(1), ["part", "copy"]);
 }
+
+#[test]
+fn a_switchover_to_a_replica_that_has_more_than_its_master_is_refused() {
+    let mut desk = Desk::new();
+    // The master has restarted empty while no node was running, and has accepted writes since.
+    desk.server(1).offset = 5;
+    desk.another_leader();
+    desk.pass(60_000);
+    switch_over(&mut desk, 3);
+    desk.pass(3_000);
+    assert_eq!((desk.master(), desk.told(1)), (1, vec![]));
+    assert!(desk.of_kind(Kind::Switchover).is_empty());
+}

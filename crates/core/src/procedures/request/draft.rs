@@ -82,28 +82,40 @@ pub(super) fn draft_switchover(
     Ok(ChangeDraft { answer, ranking: election.ranking })
 }
 
-/// The successor in a switchover, which must have a link to the master.
+/// The successor in a switchover, which must receive all writes of the master.
 fn choose_linked<'a>(
     see: &'a See<'_>,
     change: &RequestedChange,
     election: &'a Election,
 ) -> Result<&'a Addr, Refusal> {
-    let unlinked = |addr: &Addr| match see.watches.current(addr) {
-        None => Some("does not answer".to_owned()),
-        Some(facts) if facts.link_up() && see.record.follows_master(facts) => None,
-        Some(_) => Some(format!("has no established link to {}", see.record.master)),
-    };
+    let objection = |addr: &Addr| why_not_fed(see, addr);
     let Some(to) = &change.to else {
         // Lag from writes since the last probe does not matter, because the switchover waits for the candidate.
         let first = election
             .ranking
             .iter()
-            .find(|place| place.rank.is_some() && unlinked(&place.addr).is_none());
-        return first.map_or_else(|| no_successor(election, unlinked), |place| Ok(&place.addr));
+            .find(|place| place.rank.is_some() && objection(&place.addr).is_none());
+        return first.map_or_else(|| no_successor(election, objection), |place| Ok(&place.addr));
     };
     let target = successor_named(see, to)?;
-    let objection = see.eligible(target).err().or_else(|| unlinked(target));
-    objection.map_or(Ok(target), |why| refused(format!("{target} {why}")))
+    let why = see.eligible(target).err().or_else(|| objection(target));
+    why.map_or(Ok(target), |why| refused(format!("{target} {why}")))
+}
+
+/// Why a replica does not receive the writes of the master, as the rest of a sentence about it.
+fn why_not_fed(see: &See<'_>, addr: &Addr) -> Option<String> {
+    let master = &see.record.master;
+    let Some((watch, facts)) = see.watches.get(addr).zip(see.watches.current(addr)) else {
+        return Some("does not answer".to_owned());
+    };
+    if !facts.link_up() || !see.record.follows_master(facts) {
+        return Some(format!("has no established link to {master}"));
+    }
+    // Where only offsets can be compared, it would count as caught up at once.
+    see.was_ahead_of_master(watch, facts).then(|| {
+        let holds = see.manners().holds;
+        format!("has more {holds} than {master}, so their data differ: only a forced failover promotes it")
+    })
 }
 
 /// Whether an instance can replace a healthy master without harm, with what is worth a warning; or why that has to wait.
