@@ -136,7 +136,8 @@ impl Members {
                 member.has_stale_listing = master.is_some_and(|it| entry.is_listed_by(it, addr));
             }
             member.update_interim(entry, watches, addr, watch);
-            match watch.facts().filter(|facts| entry.is_unrelated(facts)) {
+            // The recorded master may only have restarted with an unknown name in its configuration file.
+            match watch.facts().filter(|facts| *addr != entry.master && entry.is_unrelated(facts)) {
                 Some(facts) => member.partners.get_or_insert_default().update(entry, facts),
                 None => member.partners = None,
             }

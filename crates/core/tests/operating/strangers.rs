@@ -116,6 +116,27 @@ fn an_old_master_is_demoted_when_its_unknown_replica_turns_out_to_be_a_member() 
 }
 
 #[test]
+fn a_master_that_had_restarted_with_an_unknown_name_in_its_file_is_demoted_after_its_failover() {
+    let mut desk = Desk::new();
+    desk.server(1).keys = 1_000;
+    desk.pass(3_000);
+    // The replicas keep their data, and are not promoted without force.
+    for port in [2, 3] {
+        (desk.server(port).broken, desk.server(port).priority) = (true, 0);
+    }
+    desk.pass(3_000);
+    desk.kill(1);
+    let old = desk.server(1);
+    (old.life, old.history, old.follows) = (1, "from its log".to_owned(), Some(OUTSIDE));
+    old.keys = 1;
+    desk.start(1);
+    desk.promote_by_hand(1);
+    desk.ask_for_failover(Some(2), true);
+    desk.pass(20_000);
+    assert_eq!((desk.master(), desk.servers[&1].follows), (2, Some(2)), "{}", why(&desk));
+}
+
+#[test]
 fn a_stranger_that_has_joined_the_group_is_demoted_like_any_old_master() {
     for stranger in STRANGERS {
         let mut desk = stranger();
