@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_of_a_second_master_is_read_only_if_it_has_the_data_of_the_group() {
+    fn a_replica_of_a_second_master_is_not_read_unless_it_has_the_data_of_the_group() {
         for case @ (history, is_eligible, is_master_eligible, is_read) in [
             ("second", false, false, false),
             ("ours", false, false, true),

@@ -106,6 +106,16 @@ pub(crate) fn promoted(desk: &Desk) -> Vec<u16> {
     promotions.map(|(port, _)| *port).collect()
 }
 
+/// The servers that have got a command since `commands` was cleared.
+pub(crate) fn told(desk: &Desk) -> Vec<u16> {
+    desk.commands.iter().map(|(port, _)| *port).collect()
+}
+
+/// Why nothing is done; empty if there is no such reason.
+pub(crate) fn why(desk: &Desk) -> String {
+    desk.view().diagnosis.not_acting_because.unwrap_or_default()
+}
+
 pub(crate) fn group() -> GroupName {
     GroupName::from(&addr(1))
 }

@@ -17,15 +17,6 @@ fn a_command_decided_for_one_process_is_not_applied_to_its_replacement() {
     assert_eq!(desk.servers[&1].follows, Some(desk.master()));
 }
 
-/// The servers that were told to follow another server since the desk was cleared.
-fn told(desk: &Desk) -> Vec<u16> {
-    desk.commands.iter().map(|(port, _)| *port).collect()
-}
-
-fn why(desk: &Desk) -> String {
-    desk.view().diagnosis.not_acting_because.unwrap_or_default()
-}
-
 /// The second instance is dead, and another server has its address.
 fn given_to_another(change: impl FnOnce(&mut Server)) -> Desk {
     let mut desk = Desk::new();

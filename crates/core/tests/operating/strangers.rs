@@ -6,14 +6,6 @@ use super::desk::*;
 /// A server outside the group.
 const OUTSIDE: u16 = 99;
 
-fn told(desk: &Desk) -> Vec<u16> {
-    desk.commands.iter().map(|(port, _)| *port).collect()
-}
-
-fn why(desk: &Desk) -> String {
-    desk.view().diagnosis.not_acting_because.unwrap_or_default()
-}
-
 /// Server 2 has replaced server 1, whose address another server has now. That one is left alone.
 fn beside_a_stranger(change: impl FnOnce(&mut Desk)) -> Desk {
     let mut desk = Desk::new();
