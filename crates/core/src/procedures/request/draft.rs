@@ -88,7 +88,7 @@ fn choose_linked<'a>(
     change: &RequestedChange,
     election: &'a Election,
 ) -> Result<&'a Addr, Refusal> {
-    let objection = |addr: &Addr| why_not_fed(see, addr);
+    let objection = |addr: &Addr| why_misses_writes(see, addr);
     let Some(to) = &change.to else {
         // Lag from writes since the last probe does not matter, because the switchover waits for the candidate.
         let first = election
@@ -103,7 +103,7 @@ fn choose_linked<'a>(
 }
 
 /// Why a replica does not receive the writes of the master, as the rest of a sentence about it.
-fn why_not_fed(see: &See<'_>, addr: &Addr) -> Option<String> {
+fn why_misses_writes(see: &See<'_>, addr: &Addr) -> Option<String> {
     let master = &see.record.master;
     let Some((watch, facts)) = see.watches.get(addr).zip(see.watches.current(addr)) else {
         return Some("does not answer".to_owned());
