@@ -18,7 +18,7 @@ use hyper_util::rt::TokioExecutor;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 use sha2::Sha256;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{HookCall, Verdict};
 use crate::config::WebhookConfig;
@@ -104,7 +104,9 @@ impl Webhook {
         match timeout_at(deadline, self.post(call, 1)).await.map_err(too_late)?? {
             (status, _) if status.is_success() => Ok(Verdict::Allow),
             (VETO, body) => {
-                let body = timeout_at(deadline, body).await.map_err(too_late)?;
+                // The status is the veto. It must be reported before the deadline, with or without its reason.
+                let patience = deadline.saturating_duration_since(Instant::now()) / 2;
+                let body = timeout(patience, body).await.unwrap_or_default();
                 Ok(Verdict::Veto(reason(&body)))
             }
             (status, _) => Err(format!("it answered with HTTP status {}", status.as_u16())),

@@ -17,6 +17,8 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub enum Answer {
     Status(u16, &'static str),
+    /// Only the head of an answer; the connection stays open.
+    StatusWithoutBody(u16),
     /// No answer; the connection stays open.
     Nothing,
 }
@@ -143,6 +145,11 @@ fn serve(
                 "HTTP/1.1 {status} Whatever\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}"
             )?;
             connection.flush()
+        }
+        Answer::StatusWithoutBody(status) => {
+            write!(connection, "HTTP/1.1 {status} Whatever\r\ncontent-length: 1\r\n\r\n")?;
+            connection.flush()?;
+            connection.read(&mut [0; 1]).map(drop)
         }
         // Wait until the other side closes the connection.
         Answer::Nothing => connection.read(&mut [0; 1]).map(drop),

@@ -383,6 +383,27 @@ fn a_webhook_vetoes_and_one_that_hangs_does_not() {
     assert!(shown["last_error"].as_str().is_some_and(|why| why.contains("in time")), "{shown}");
 }
 
+#[test]
+fn the_veto_of_a_webhook_counts_if_its_reason_does_not_arrive() {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let no = Webhook::start(Answer::StatusWithoutBody(409));
+    let daemon = guard_with_webhooks(
+        &group,
+        "before_failover_timeout_ms = 3000\n",
+        &format!(
+            "[[webhook]]\nname = 'no'\nurl = 'http://{}'\nevents = ['before_failover']\n",
+            no.addr()
+        ),
+    );
+    let old = group.master.addr();
+    group.master.kill9();
+    daemon.wait_for(&old, PATIENCE, |view| {
+        assert_eq!(view["master"], old);
+        let why = view["diagnosis"]["not_acting_because"].as_str();
+        why.is_some_and(|why| why.contains("a webhook vetoed the failover without a reason"))
+    });
+}
+
 /// The webhook's certificate is self-signed, and trusted only through `SSL_CERT_FILE`.
 #[cfg(feature = "https")]
 #[test]
