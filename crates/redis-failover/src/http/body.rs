@@ -8,7 +8,7 @@ use failover_core::time::Time;
 use http_body_util::BodyExt;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
-use serde_json::Number;
+use serde_json::{Map, Number, Value};
 use tokio::time::timeout;
 
 use super::reply::{ErrorCode, Problem};
@@ -26,9 +26,8 @@ pub(super) async fn refuse_fields_in_query(
     next: Next,
 ) -> Result<Response<Body>, Problem> {
     let query = request.uri().query().filter(|_| !request.method().is_safe());
-    let letters = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
     for (key, _) in form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
-        if let Some(field) = LIMITING_FIELDS.iter().find(|field| letters(field) == letters(&key)) {
+        if let Some(field) = LIMITING_FIELDS.iter().find(|field| is_same_name(field, &key)) {
             return Err(Problem::bad_request(format!(
                 "{field} has no effect in the query: the group belongs in the path, and all other fields in a JSON body; \
                  nothing was changed"
@@ -36,6 +35,12 @@ pub(super) async fn refuse_fields_in_query(
         }
     }
     Ok(next.run(request).await)
+}
+
+/// Whether two names differ at most in letter case and separators.
+fn is_same_name(one: &str, other: &str) -> bool {
+    let letters = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
+    letters(one) == letters(other)
 }
 
 /// The whole body.
@@ -49,26 +54,34 @@ pub(super) async fn read(body: Body, limits: &Limits) -> Result<Vec<u8>, Problem
 }
 
 /// Reads a JSON object. An empty body counts as an empty object.
-pub(super) async fn optional<T>(body: Body, limits: &Limits) -> Result<T, Problem>
-where
-    T: DeserializeOwned + Default,
-{
-    let body = read(body, limits).await?;
-    if body.is_empty() { Ok(T::default()) } else { parse(&body) }
+pub(super) async fn json<T: DeserializeOwned>(body: Body, limits: &Limits) -> Result<T, Problem> {
+    parse(&read(body, limits).await?)
 }
 
-/// A JSON object.
-pub(super) async fn required<T: DeserializeOwned>(
+/// Like [`json`], for a route that ignores unknown fields. It refuses the `unsupported` ones unless they are null or false:
+/// they limit a change on other routes, so more would happen than was asked for.
+pub(super) async fn json_without<T: DeserializeOwned>(
+    unsupported: &[&str],
     body: Body,
     limits: &Limits,
 ) -> Result<T, Problem> {
-    parse(&read(body, limits).await?)
+    let body = read(body, limits).await?;
+    let mut given: Map<String, Value> = parse(&body)?;
+    given.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
+    match unsupported.iter().find(|field| given.keys().any(|key| is_same_name(field, key))) {
+        Some(field) => Err(Problem::bad_request(format!(
+            "{field} has no effect on this route: only switchover and failover have a dry run, and a group belongs in the \
+             path; nothing was changed"
+        ))),
+        None => parse(&body),
+    }
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let bad = |why: &str| {
         Problem::bad_request(format!("the body must be a JSON object{why}; nothing was changed"))
     };
+    let body = if body.is_empty() { b"{}" } else { body };
     // serde would also accept an array of the field values.
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(bad(""));

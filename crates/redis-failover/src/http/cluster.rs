@@ -49,7 +49,7 @@ pub(super) async fn add(
     State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let NewMember { addr, replaces } = body::required(request.into_body(), &context.limits).await?;
+    let NewMember { addr, replaces } = body::json(request.into_body(), &context.limits).await?;
     if addr.socket().is_some_and(|socket| socket.ip().is_unspecified()) {
         return Err(Problem::bad_request(format!(
             "{addr} is not an address of one host: give the address that the node has for the others; nothing was changed"

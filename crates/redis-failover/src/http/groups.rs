@@ -11,7 +11,7 @@ use failover_core::event;
 use failover_core::node::GroupName;
 use failover_core::view::GroupView;
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde::de::IgnoredAny;
 use tokio::time::timeout;
 
 use super::reply::{self, Problem};
@@ -63,7 +63,7 @@ pub(super) async fn resume(
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let which = path_param(which)?;
-    body::optional::<Map<String, Value>>(request.into_body(), &context.limits).await?;
+    body::json_without::<IgnoredAny>(&["dry_run"], request.into_body(), &context.limits).await?;
     let name = find(&context, &which).await?.name.clone();
     context.ask(event::Request::Resume(name.clone())).await?;
     reply_with_group(&context, &name)

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::Response;
-use serde_json::{Map, Value};
+use serde::de::IgnoredAny;
 
 use super::reply::{self, ErrorCode, Problem};
 use super::{ApiState, body};
@@ -14,7 +14,7 @@ pub(super) async fn reload(
     State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    body::optional::<Map<String, Value>>(request.into_body(), &context.limits).await?;
+    body::json_without::<IgnoredAny>(&["dry_run"], request.into_body(), &context.limits).await?;
     let result = match &context.reloader {
         Some(reloader) => reloader.reload().await,
         None => Err(ReloadError::NotPossible),

@@ -53,7 +53,7 @@ pub(super) async fn switchover(
 ) -> Result<Response<Body>, Problem> {
     let (which, by) = (path_param(which)?, login::caller_name(&request));
     let SwitchoverBody { to, timeout_ms, dry_run } =
-        body::optional(request.into_body(), &context.limits).await?;
+        body::json(request.into_body(), &context.limits).await?;
     let timeout = timeout_ms.map_or(SWITCHOVER_TIMEOUT, Duration::from_millis);
     if !SWITCHOVER_TIMEOUTS.contains(&timeout) {
         return Err(Problem::bad_request(format!(
@@ -74,7 +74,7 @@ pub(super) async fn failover(
 ) -> Result<Response<Body>, Problem> {
     let (which, by) = (path_param(which)?, login::caller_name(&request));
     let FailoverBody { to, force, dry_run } =
-        body::optional(request.into_body(), &context.limits).await?;
+        body::json(request.into_body(), &context.limits).await?;
     let view = find(&context, &which).await?;
     let request = event::Request::Failover { group: view.name.clone(), to, force, dry_run, by };
     answer(&context, request, view.flavor).await

@@ -44,7 +44,7 @@ pub(super) async fn change(
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let name = find(&context, &path_param(which)?).await?.name.clone();
-    let object: Map<String, Value> = body::optional(request.into_body(), &context.limits).await?;
+    let object: Map<String, Value> = body::json(request.into_body(), &context.limits).await?;
     let changes = object.iter().map(read).collect::<Result<Vec<_>, Problem>>()?;
     context.ask(event::Request::Tune { group: name.clone(), changes }).await?;
     let group = find_here(&context, name.as_str())?;

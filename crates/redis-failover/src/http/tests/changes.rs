@@ -197,6 +197,32 @@ async fn a_field_in_the_query_does_not_cause_a_larger_change_than_was_asked_for(
 }
 
 #[tokio::test]
+async fn a_field_of_another_route_does_not_cause_a_larger_change_than_was_asked_for() {
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rule = "/v1/groups/cache/rules/127.0.0.1:1";
+    for (method, uri, body, field) in [
+        ("POST", "/v1/pause", r#"{"group":"cache"}"#, "group"),
+        ("POST", "/v1/resume", r#"{"group":"cache"}"#, "group"),
+        ("POST", "/v1/resume", r#"{"dry_run":true}"#, "dry_run"),
+        ("POST", "/v1/reload", r#"{"dry_run":true}"#, "dry_run"),
+        ("POST", "/v1/groups/cache/resume", r#"{"dryRun":true}"#, "dry_run"),
+        ("POST", "/v1/groups/cache/pause", r#"{"dry_run":true}"#, "dry_run"),
+        ("PUT", "/v1/groups/cache", r#"{"master":"127.0.0.1:1","dry_run":true}"#, "dry_run"),
+        ("PUT", rule, r#"{"rule":"never","dry_run":true}"#, "dry_run"),
+    ] {
+        let message = rig.send(method, uri, None, body).await.error(400, "bad_request");
+        assert!(message.starts_with(&format!("{field} has no effect")), "{uri}: {message}");
+    }
+    assert_eq!(rig.asked(), []);
+    for (uri, body) in [
+        ("/v1/pause", r#"{"group":null,"dry_run":false,"ticket":7}"#),
+        ("/v1/groups/cache/resume", r#"{"group":"cache"}"#),
+    ] {
+        assert_eq!(rig.send("POST", uri, None, body).await.status, StatusCode::OK, "{uri}");
+    }
+}
+
+#[tokio::test]
 async fn each_refusal_code_has_its_http_status() {
     for (code, status, name) in [
         (RefusalCode::UnknownGroup, 404, "unknown_group"),
