@@ -73,6 +73,10 @@ impl Zk {
         created.expect("it is writable");
     }
 
+    fn set_acl(&self, path: &str, acls: &[Acl]) {
+        self.runtime.block_on(self.client.set_acl(path, acls, None)).expect("it is allowed");
+    }
+
     fn children(&self, path: &str) -> Vec<String> {
         self.runtime.block_on(self.client.list_children(path)).expect("it is there")
     }
@@ -90,10 +94,7 @@ fn a_node_that_could_not_join_at_first_joins_later() {
     cluster.start(0);
     wait_until("it votes", PATIENCE, || (cluster.member_addrs(0).len() == 1).then_some(()));
     let zk = Zk::connect(&store.addrs(), None);
-    let let_all = |acls: &[Acl]| {
-        let set = zk.client.set_acl(&format!("{base}/members"), acls, None);
-        zk.runtime.block_on(set).expect("anybody may");
-    };
+    let let_all = |acls: &[Acl]| zk.set_acl(&format!("{base}/members"), acls);
     let_all(&[Acl::new(Permission::READ | Permission::ADMIN, AuthId::anyone())]);
     cluster.start(1);
     cluster.node(1).wait_for_log("cannot write its own entries", PATIENCE);
@@ -232,8 +233,6 @@ fn zookeeper_keeps_the_original_programs_layout_and_its_masters_are_imported() {
     assert!(!zk.children(&format!("{base}/groups/{name}")).is_empty(), "its history is below it");
 }
 
-/// With a login, all clients can read, but only clients with the login can write. Only the nodes
-/// can read their shared secret.
 #[test]
 fn a_master_that_is_both_imported_and_configured_is_one_group_with_its_name() {
     if !Agree::Zk.is_there() {
@@ -256,6 +255,8 @@ fn a_master_that_is_both_imported_and_configured_is_one_group_with_its_name() {
     assert_eq!(stored, [other, "g".to_owned()]);
 }
 
+/// With a login, all clients can read, but only clients with the login can write. Only the nodes
+/// can read their shared secret.
 #[test]
 fn zookeeper_allows_changes_only_with_the_login() {
     if !Agree::Zk.is_there() {
@@ -289,6 +290,58 @@ fn zookeeper_allows_changes_only_with_the_login() {
     assert!(owner.get(&format!("{base}/secret")).is_ok_and(|secret| secret.len() == 64));
 }
 
+/// Starts a node with a login, and waits until it leads.
+fn lead_with_login(addrs: &str, base: &str) -> Daemon {
+    let flags = [&format!("-zk_addr={addrs}"), &format!("-zk_path={base}"), "-zk_user=guard"];
+    let env = [("REDIS_FAILOVER_ZK_PASSWORD", "horse battery")];
+    let node = Daemon::start_with(&Daemon::binary(), &flags, &env);
+    node.wait_for_log("this node leads", PATIENCE);
+    node
+}
+
+/// By default, the nodes and codis both store their data below `/zk`.
+#[test]
+fn a_login_does_not_close_the_parents_of_the_path_to_other_programs() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let (addrs, root) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
+    let base = format!("{root}/zk/redis/failover");
+    let _node = lead_with_login(&addrs, &base);
+    let stranger = Zk::connect(&addrs, None);
+    stranger.create(&format!("{root}/zk/codis"), "");
+    stranger.create(&format!("{root}/zk/redis/another"), "");
+    assert_eq!(stranger.set(&base, "mine"), Err(ZkError::NoAuth));
+}
+
+#[test]
+fn a_login_opens_nothing_below_a_closed_parent() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let (addrs, root) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
+    let owner = Zk::connect(&addrs, Some("guard:horse battery"));
+    owner.create(&root, "");
+    owner.set_acl(&root, &[Acl::new(Permission::ALL, AuthId::authed())]);
+    let _node = lead_with_login(&addrs, &format!("{root}/redis/failover"));
+    let stranger = Zk::connect(&addrs, None);
+    assert_eq!(stranger.set(&format!("{root}/redis"), "mine"), Err(ZkError::NoAuth));
+}
+
+#[test]
+fn a_path_that_an_administrator_has_made_below_a_closed_parent_is_used() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let (addrs, root) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
+    let base = format!("{root}/failover");
+    let administrator = Zk::connect(&addrs, Some("admin:secret"));
+    administrator.create(&base, "");
+    administrator.set_acl(&root, &[Acl::new(Permission::ALL, AuthId::authed())]);
+    let _node = lead_with_login(&addrs, &base);
+    assert_eq!(administrator.json(&format!("{base}/masters")), json!([]));
+}
+
 #[test]
 fn a_store_that_refuses_decisions_is_named_in_the_log() {
     if !Agree::Zk.is_there() {
@@ -298,8 +351,7 @@ fn a_store_that_refuses_decisions_is_named_in_the_log() {
     cluster.start_all();
     let zk = Zk::connect(&Store::shared(Agree::Zk).addrs(), None);
     let groups = format!("{}/groups", cluster.setting("-zk_path").expect("it was set"));
-    let read_only = [Acl::new(Permission::READ, AuthId::anyone())];
-    zk.runtime.block_on(zk.client.set_acl(&groups, &read_only, None)).expect("anybody may");
+    zk.set_acl(&groups, &[Acl::new(Permission::READ, AuthId::anyone())]);
     wait_until("the log names the refusal", PATIENCE, || {
         assert_ne!(cluster.node(0).post("/master", "masters=127.0.0.1:1").status, 200);
         cluster.log(0).contains("zk did not store a decision").then_some(())
@@ -335,11 +387,8 @@ fn a_login_that_protects_nothing_and_a_replaced_secret_are_reported() {
     let stranger = Zk::connect(&addrs, None);
     stranger.create(&format!("{base}/masters"), "[]");
     stranger.create(&format!("{base}/secret"), "the old one");
-    let flags = [&format!("-zk_addr={addrs}"), &format!("-zk_path={base}"), "-zk_user=guard"];
-    let env = [("REDIS_FAILOVER_ZK_PASSWORD", "horse battery")];
-    let node = Daemon::start_with(&Daemon::binary(), &flags, &env);
+    let node = lead_with_login(&addrs, &base);
     node.wait_for_log("everyone can still change it", PATIENCE);
-    node.wait_for_log("this node leads", PATIENCE);
     stranger.set(&format!("{base}/secret"), "the new one").expect("it is open");
     node.wait_for_log("was replaced in the store: restart this node", PATIENCE);
 }

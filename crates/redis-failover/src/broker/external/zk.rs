@@ -5,6 +5,7 @@
 //! the server that expires sessions may have heard of this client up to half a tick later than the server that it is
 //! connected to.
 
+mod base;
 mod relay;
 mod resume;
 mod watch;
@@ -154,8 +155,8 @@ impl ZkSession {
     }
 
     async fn create_layout(&self) -> Result<(), Error> {
+        base::create(&self.client, &self.base, &self.acls).await?;
         let options = CreateMode::Persistent.with_acls(Acls::new(&self.acls));
-        self.client.mkdir(&self.base, &options).await?;
         let values = [
             (layout::LEADER, &b"{}"[..]),
             (layout::MASTERS, b"[]"),
