@@ -78,15 +78,15 @@ impl NoFalseAlarm {
             return Err(format!("{candidate} was elected, but {} serves", entry.master));
         }
         // A node that has just started cannot distinguish a dead master from a master that refuses new connections and has
-        // no linked replica.
-        let linked = |server: &Server| {
+        // no linked replica that a node reaches.
+        let linked = |(index, server): (usize, &Server)| {
             server.role() == ModelRole::Replica(recorded)
                 && server.is_link_up()
-                && server.is_serving()
+                && truth.reachability.is_reached(index)
         };
         let refuses = master.is_refusing()
             || master.listens_since().is_some_and(|at| truth.now.since(at) <= TRANSIT_MAX);
-        let seems_gone = refuses && !truth.servers.iter().any(linked);
+        let seems_gone = refuses && !truth.servers.iter().enumerate().any(linked);
         // If the process is dead or has restarted, no minimum silence is required.
         let ended = master.running() == ProcessState::Dead
             || master.life() != self.last_healthy_life[recorded]

@@ -176,6 +176,11 @@ impl Reachability {
         until.map_or(Duration::ZERO, |until| now.since(*until))
     }
 
+    /// Whether any node reaches a server now.
+    pub(crate) fn is_reached(&self, server: usize) -> bool {
+        self.servers[server].by.contains(&true)
+    }
+
     /// How long every node has reached a server, under one leader.
     pub(crate) fn reached_by_all_for(&self, server: usize, now: Time) -> Option<Duration> {
         self.servers[server].by_all_since.map(|since| now.since(since.max(self.led_since)))
