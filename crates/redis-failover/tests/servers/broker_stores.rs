@@ -342,6 +342,22 @@ fn a_path_that_an_administrator_has_made_below_a_closed_parent_is_used() {
     assert_eq!(administrator.json(&format!("{base}/masters")), json!([]));
 }
 
+/// ZooKeeper accepts every password, and refuses only the requests afterwards.
+#[test]
+fn a_node_with_a_wrong_login_or_none_says_what_to_check() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let (addrs, base) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
+    let _first = lead_with_login(&addrs, &base);
+    let flags = [&format!("-zk_addr={addrs}"), &format!("-zk_path={base}"), "-zk_user=guard"];
+    let env = [("REDIS_FAILOVER_ZK_PASSWORD", "wrong")];
+    let wrong = Daemon::start_with(&Daemon::binary(), &flags, &env);
+    wrong.wait_for_log("not authorized; check the password of zk_user", PATIENCE);
+    let anonymous = Daemon::start_with(&Daemon::binary(), &flags[..2], &[]);
+    anonymous.wait_for_log("not authorized; set zk_user", PATIENCE);
+}
+
 #[test]
 fn a_store_that_refuses_decisions_is_named_in_the_log() {
     if !Agree::Zk.is_there() {

@@ -328,7 +328,14 @@ impl ZkSession {
     }
 
     fn error_message(&self, what: &str, error: &Error) -> String {
-        format!("{} in ZooKeeper {what}: {error}", self.base)
+        let advice = match (error, self.has_login) {
+            (Error::NoAuth, false) => "; set zk_user and its password, or choose another zk_path",
+            (Error::NoAuth, true) => {
+                "; check the password of zk_user, and that this user has all rights on zk_path"
+            }
+            _ => "",
+        };
+        format!("{} in ZooKeeper {what}: {error}{advice}", self.base)
     }
 }
 
