@@ -58,8 +58,8 @@ pub(super) async fn json<T: DeserializeOwned>(body: Body, limits: &Limits) -> Re
     parse(&read(body, limits).await?)
 }
 
-/// Like [`json`], for a route that ignores unknown fields. It refuses the `unsupported` ones unless they are null or false:
-/// they limit a change on other routes, so more would happen than was asked for.
+/// Like [`json`], for a route that ignores unknown fields. It refuses the `unsupported` ones unless they are null, false or
+/// empty: they limit a change on other routes, so more would happen than was asked for.
 pub(super) async fn json_without<T: DeserializeOwned>(
     unsupported: &[&str],
     body: Body,
@@ -67,7 +67,7 @@ pub(super) async fn json_without<T: DeserializeOwned>(
 ) -> Result<T, Problem> {
     let body = read(body, limits).await?;
     let mut given: Map<String, Value> = parse(&body)?;
-    given.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
+    given.retain(|_, value| !(value.is_null() || *value == false || *value == ""));
     match unsupported.iter().find(|field| given.keys().any(|key| is_same_name(field, key))) {
         Some(field) => Err(Problem::bad_request(format!(
             "{field} has no effect on this route: only switchover and failover have a dry run, and a group belongs in the \

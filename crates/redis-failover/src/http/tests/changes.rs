@@ -215,7 +215,8 @@ async fn a_field_of_another_route_does_not_cause_a_larger_change_than_was_asked_
     }
     assert_eq!(rig.asked(), []);
     for (uri, body) in [
-        ("/v1/pause", r#"{"group":null,"dry_run":false,"ticket":7}"#),
+        ("/v1/pause", r#"{"group":null,"dry_run":false,"comment":"x"}"#),
+        ("/v1/resume", r#"{"group":""}"#),
         ("/v1/groups/cache/resume", r#"{"group":"cache"}"#),
     ] {
         assert_eq!(rig.send("POST", uri, None, body).await.status, StatusCode::OK, "{uri}");
