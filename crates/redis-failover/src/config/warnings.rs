@@ -1,6 +1,6 @@
 //! Mistakes in the settings with which a node still starts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
@@ -17,7 +17,24 @@ impl Config {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let of_cluster = self.unused_cluster_warning().into_iter().chain(self.name_warning());
         let of_hooks = self.script_warnings().chain(self.webhook_warnings());
-        of_cluster.chain(self.port_warnings()).chain(of_hooks).collect()
+        of_cluster.chain(self.port_warnings()).chain(self.user_warnings()).chain(of_hooks).collect()
+    }
+
+    /// Groups inherit the user, and some of them may need no login. So only a user that has no password anywhere is a mistake.
+    fn user_warnings(&self) -> impl Iterator<Item = String> {
+        let own = self.groups.iter().filter_map(|group| group.credentials.as_ref());
+        let mut has_password = BTreeMap::<_, bool>::new();
+        for login in own.chain([&self.credentials]) {
+            if let Some(user) = login.user.as_deref().filter(|user| *user != "default") {
+                *has_password.entry(user).or_default() |= login.password.is_some();
+            }
+        }
+        has_password.into_iter().filter(|(_, has)| !has).map(|(user, _)| {
+            format!(
+                "redis_user {user} is not used without a password, so this node is the default user of the servers: set \
+                 redis_password_file; a user with nopass accepts any password"
+            )
+        })
     }
 
     /// With a store, a node without `node_addr` is named by its HTTP address, and each name stays a member.

@@ -248,6 +248,26 @@ fn a_mistake_in_a_later_webhook_or_front_is_reported_at_its_table() {
 }
 
 #[test]
+fn a_user_of_the_servers_without_a_password_is_warned_of() {
+    let group = "[[group]]\nmaster = 'a:1'\n";
+    for (text, is_warned) in [
+        ("redis_user = 'guard'\n".to_owned(), true),
+        (format!("{group}redis_user = 'guard'\n"), true),
+        ("redis_user = 'default'\n".to_owned(), false),
+        ("redis_user = 'guard'\nredis_password = 'x'\n".to_owned(), false),
+        (format!("redis_user = 'guard'\n{group}redis_password = 'x'\n"), false),
+        (
+            format!("redis_user = 'guard'\nredis_password = 'x'\n{group}redis_password = ''\n"),
+            false,
+        ),
+    ] {
+        let warnings = file_ok(&text).warnings().concat();
+        assert_eq!(warnings.contains("redis_user guard is not used"), is_warned, "{text}");
+        assert_eq!(warnings.is_empty(), !is_warned, "{text}");
+    }
+}
+
+#[test]
 fn hooks_that_would_do_nothing_are_warned_of() {
     let webhook = "[[webhook]]\nurl = 'http://pager'\ngroups = 'all'\n";
     assert!(file_ok(webhook).warnings().concat().contains("leave out groups"));
