@@ -9,6 +9,7 @@
 //! and errors, and `server` holds the connections. All limits are in [`Limits`] or next to it.
 //!
 //! `login` finds out who sends a request, and `origin` stops changes by foreign pages in an operator's browser.
+//! `ignored_fields` stops changes that would do more than was asked for.
 
 mod body;
 mod checks;
@@ -18,6 +19,7 @@ mod events;
 mod groups;
 mod health;
 mod history;
+mod ignored_fields;
 mod login;
 mod masters;
 mod metrics;
@@ -42,7 +44,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::Response;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::from_fn_with_state;
 use axum::routing::{delete, get, post, put};
 use failover_core::event;
 use failover_core::notice::Notice;
@@ -284,7 +286,7 @@ pub(crate) fn router(context: ApiState) -> Router {
         .route("/v1/cluster/members", get(cluster::members).post(cluster::add))
         .route("/v1/cluster/members/{member}", delete(cluster::remove))
         .route("/v1/hooks", get(list_hooks))
-        .route_layer(from_fn(body::refuse_fields_in_query))
+        .route_layer(from_fn_with_state(context.limits, ignored_fields::guard))
         .route(
             "/master",
             get(masters::list).post(masters::add).put(masters::replace).delete(masters::remove),

@@ -1,47 +1,18 @@
 //! Reads request input: the body, within its limits, and fields in a query or a form.
 
 use axum::body::{Body, HttpBody};
-use axum::extract::Request;
-use axum::http::{HeaderMap, Response, header};
-use axum::middleware::Next;
+use axum::http::{HeaderMap, header};
 use failover_core::time::Time;
 use http_body_util::BodyExt;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
-use serde_json::{Map, Number, Value};
+use serde_json::Number;
 use tokio::time::timeout;
 
 use super::reply::{ErrorCode, Problem};
 use super::{BODY_BYTES_DISCARDED_MAX, BODY_BYTES_MAX, Limits};
 
 const FORM: &str = "application/x-www-form-urlencoded";
-
-/// Fields that limit a change. If one were ignored, more would happen than was asked for.
-const LIMITING_FIELDS: [&str; 7] =
-    ["dry_run", "to", "group", "until_at", "expires_at", "paused", "replaces"];
-
-/// Refuses a change whose query has such a field, in any spelling. No change reads its query.
-pub(super) async fn refuse_fields_in_query(
-    request: Request,
-    next: Next,
-) -> Result<Response<Body>, Problem> {
-    let query = request.uri().query().filter(|_| !request.method().is_safe());
-    for (key, _) in form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
-        if let Some(field) = LIMITING_FIELDS.iter().find(|field| is_same_name(field, &key)) {
-            return Err(Problem::bad_request(format!(
-                "{field} has no effect in the query: the group belongs in the path, and all other fields in a JSON body; \
-                 nothing was changed"
-            )));
-        }
-    }
-    Ok(next.run(request).await)
-}
-
-/// Whether two names differ at most in letter case and separators.
-fn is_same_name(one: &str, other: &str) -> bool {
-    let letters = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
-    letters(one) == letters(other)
-}
 
 /// The whole body.
 pub(super) async fn read(body: Body, limits: &Limits) -> Result<Vec<u8>, Problem> {
@@ -55,33 +26,11 @@ pub(super) async fn read(body: Body, limits: &Limits) -> Result<Vec<u8>, Problem
 
 /// Reads a JSON object. An empty body counts as an empty object.
 pub(super) async fn json<T: DeserializeOwned>(body: Body, limits: &Limits) -> Result<T, Problem> {
-    parse(&read(body, limits).await?)
-}
-
-/// Like [`json`], for a route that ignores unknown fields. It refuses the `unsupported` ones unless they are null, false or
-/// empty: they limit a change on other routes, so more would happen than was asked for.
-pub(super) async fn json_without<T: DeserializeOwned>(
-    unsupported: &[&str],
-    body: Body,
-    limits: &Limits,
-) -> Result<T, Problem> {
     let body = read(body, limits).await?;
-    let mut given: Map<String, Value> = parse(&body)?;
-    given.retain(|_, value| !(value.is_null() || *value == false || *value == ""));
-    match unsupported.iter().find(|field| given.keys().any(|key| is_same_name(field, key))) {
-        Some(field) => Err(Problem::bad_request(format!(
-            "{field} has no effect on this route: only switchover and failover have a dry run, and a group belongs in the \
-             path; nothing was changed"
-        ))),
-        None => parse(&body),
-    }
-}
-
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let bad = |why: &str| {
         Problem::bad_request(format!("the body must be a JSON object{why}; nothing was changed"))
     };
-    let body = if body.is_empty() { b"{}" } else { body };
+    let body = if body.is_empty() { b"{}" } else { &body[..] };
     // serde would also accept an array of the field values.
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(bad(""));

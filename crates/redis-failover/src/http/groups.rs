@@ -63,7 +63,7 @@ pub(super) async fn resume(
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let which = path_param(which)?;
-    body::json_without::<IgnoredAny>(&["dry_run"], request.into_body(), &context.limits).await?;
+    body::json::<IgnoredAny>(request.into_body(), &context.limits).await?;
     let name = find(&context, &which).await?.name.clone();
     context.ask(event::Request::Resume(name.clone())).await?;
     reply_with_group(&context, &name)

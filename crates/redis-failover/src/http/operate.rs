@@ -22,8 +22,6 @@ use super::{ApiState, body};
 
 /// Longest reason of a pause, in bytes: it is shown in one line, and stored by every node.
 const REASON_BYTES_MAX: usize = 1024;
-/// The fields that a change of all groups refuses.
-const NOT_FOR_ALL_GROUPS: &[&str] = &["dry_run", "group"];
 
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -71,8 +69,7 @@ pub(super) async fn resume_all(
     State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    body::json_without::<IgnoredAny>(NOT_FOR_ALL_GROUPS, request.into_body(), &context.limits)
-        .await?;
+    body::json::<IgnoredAny>(request.into_body(), &context.limits).await?;
     context.ask(event::Request::ResumeAll).await?;
     list(State(context)).await
 }
@@ -94,8 +91,7 @@ pub(super) async fn set_rule(
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let (name, addr) = instance(&context, which).await?;
-    let NewRule { rule, expires_at } =
-        body::json_without(&["dry_run"], request.into_body(), &context.limits).await?;
+    let NewRule { rule, expires_at } = body::json(request.into_body(), &context.limits).await?;
     let expires_at = body::future_time(expires_at, "expires_at", context.published.now())?;
     let rule = Some(GivenRule { rule, expires_at });
     context.ask(event::Request::Rule { group: name.clone(), addr, rule }).await?;
@@ -140,9 +136,8 @@ async fn pause_request(
     group: Option<GroupName>,
     request: Request,
 ) -> Result<event::Request, Problem> {
-    let unsupported = if group.is_some() { &["dry_run"] } else { NOT_FOR_ALL_GROUPS };
     let PauseBody { reason, until_at, others_act } =
-        body::json_without(unsupported, request.into_body(), &context.limits).await?;
+        body::json(request.into_body(), &context.limits).await?;
     let until = body::future_time(until_at, "until_at", context.published.now())?;
     check_reason(reason.as_deref())?;
     match (others_act, group) {

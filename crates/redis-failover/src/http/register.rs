@@ -50,7 +50,7 @@ pub(super) async fn add(
     let refuse = |why: String| Problem::bad_request(format!("{why}; nothing was changed"));
     let name = GroupName::new(&path_param(which)?).map_err(refuse)?;
     let NewGroup { master, replicas, paused, reason } =
-        body::json_without(&["dry_run"], request.into_body(), &context.limits).await?;
+        body::json(request.into_body(), &context.limits).await?;
     check_reason(reason.as_deref())?;
     let master = parse_server(&master).map_err(|fault| refuse(fault.to_string()))?;
     let replicas = parse_servers(&replicas.join(",")).map_err(|fault| refuse(fault.to_string()))?;

@@ -14,7 +14,7 @@ pub(super) async fn reload(
     State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    body::json_without::<IgnoredAny>(&["dry_run"], request.into_body(), &context.limits).await?;
+    body::json::<IgnoredAny>(request.into_body(), &context.limits).await?;
     let result = match &context.reloader {
         Some(reloader) => reloader.reload().await,
         None => Err(ReloadError::NotPossible),

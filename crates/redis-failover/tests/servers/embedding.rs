@@ -606,6 +606,10 @@ async fn the_router_is_mounted_where_the_host_wants_it() {
     let body = axum::body::to_bytes(answer.into_body(), 1024).await.expect("a body");
     assert_eq!(body, group.master.addr());
     assert_eq!(ask("/master").await.expect("infallible").status(), 404);
+    let of_one_group = axum::http::Request::post("/redis/v1/pause")
+        .body(axum::body::Body::from(r#"{"group":"cache"}"#));
+    let answer = app.oneshot(of_one_group.expect("a request")).await.expect("infallible");
+    assert_eq!(answer.status(), 400, "ignored fields are refused below any path");
     guard.stop().await;
 }
 

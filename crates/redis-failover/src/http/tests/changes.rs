@@ -209,6 +209,13 @@ async fn a_field_of_another_route_does_not_cause_a_larger_change_than_was_asked_
         ("POST", "/v1/groups/cache/pause", r#"{"dry_run":true}"#, "dry_run"),
         ("PUT", "/v1/groups/cache", r#"{"master":"127.0.0.1:1","dry_run":true}"#, "dry_run"),
         ("PUT", rule, r#"{"rule":"never","dry_run":true}"#, "dry_run"),
+        ("DELETE", rule, r#"{"dry_run":true}"#, "dry_run"),
+        ("DELETE", "/v1/groups/cache/replicas/127.0.0.1:2", r#"{"dry_run":true}"#, "dry_run"),
+        ("DELETE", "/v1/cluster/members/127.0.0.1:2", r#"{"dry_run":true}"#, "dry_run"),
+        ("PUT", "/v1/groups/failover", r#"{"master":"127.0.0.1:3","dry_run":true}"#, "dry_run"),
+        ("POST", "/v1/pause", r#"{"until":"2099-01-01T00:00:00Z"}"#, "until"),
+        ("POST", "/v1/groups/cache/pause", r#"{"untilAt":"2099-01-01T00:00:00Z"}"#, "untilAt"),
+        ("PUT", rule, r#"{"rule":"never","until_at":"2099-01-01T00:00:00Z"}"#, "until_at"),
     ] {
         let message = rig.send(method, uri, None, body).await.error(400, "bad_request");
         assert!(message.starts_with(&format!("{field} has no effect")), "{uri}: {message}");
@@ -218,9 +225,12 @@ async fn a_field_of_another_route_does_not_cause_a_larger_change_than_was_asked_
         ("/v1/pause", r#"{"group":null,"dry_run":false,"comment":"x"}"#),
         ("/v1/resume", r#"{"group":""}"#),
         ("/v1/groups/cache/resume", r#"{"group":"cache"}"#),
+        ("/v1/groups/cache/resume", r#"{"until_at":"2099-01-01T00:00:00Z"}"#),
+        ("/v1/pause", r#"{"until_at":"2099-01-01T00:00:00Z","until":"the backup is done"}"#),
     ] {
         assert_eq!(rig.send("POST", uri, None, body).await.status, StatusCode::OK, "{uri}");
     }
+    assert_eq!(rig.send("DELETE", rule, None, "not JSON").await.status, StatusCode::OK);
 }
 
 #[tokio::test]
