@@ -3,7 +3,7 @@
 //!
 //! - [`server`]: one Redis, Valkey or LedisDB server; [`group`]: a master and its replicas;
 //! - [`ledisdb`]: the full copies of LedisDB;
-//! - [`store`]: the etcd and ZooKeeper through which nodes agree;
+//! - [`store`]: the etcd and ZooKeeper through which nodes agree; [`zookeeper`]: a client of the second;
 //! - [`wire`]: a connection to a store that can be cut;
 //! - [`netns`]: hosts of a network that can be cut off from each other, to start them on;
 //! - [`cluster`]: several nodes of the program that guard together, [`node`] one of them;
@@ -60,6 +60,7 @@ pub mod wire;
 pub mod witness;
 pub mod writer;
 pub mod xcodis;
+pub mod zookeeper;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Once, OnceLock};

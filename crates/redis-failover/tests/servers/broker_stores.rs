@@ -1,5 +1,5 @@
-//! What other programs find in the ZooKeeper or etcd that nodes use, who may change it, and how to
-//! move from one broker to another.
+//! What other programs find in the ZooKeeper or etcd that nodes use, and what the nodes do when that
+//! is changed or fails.
 
 use crate::common;
 
@@ -8,79 +8,14 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use zookeeper_client::{Acl, AuthId, Client as ZkClient, CreateMode, Error as ZkError, Permission};
+use zookeeper_client::{Acl, AuthId, Permission};
 
 use common::scenario::wait_until_guarded;
 use common::store::on_each_external;
-use common::together::{
-    guard_by, register, start_guard, wait_for_diagnosis_at, wait_until_settled,
-};
+use common::together::{register, start_guard, wait_for_diagnosis_at};
 use common::wire::Wire;
-use common::{Agree, Cluster, Daemon, Group, PATIENCE, Server, ServerKind, Store, wait_until};
-
-/// Asks a ZooKeeper as another program would.
-struct Zk {
-    runtime: tokio::runtime::Runtime,
-    client: ZkClient,
-}
-
-impl Zk {
-    fn connect(addrs: &str, login: Option<&str>) -> Self {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .expect("threads can be started");
-        let mut connector = ZkClient::connector();
-        if let Some(login) = login {
-            connector = connector.with_auth("digest", login.as_bytes());
-        }
-        let client = runtime.block_on(connector.connect(addrs)).expect("it answers");
-        Self { runtime, client }
-    }
-
-    fn get(&self, path: &str) -> Result<Vec<u8>, ZkError> {
-        self.runtime.block_on(self.client.get_data(path)).map(|(value, _)| value)
-    }
-
-    fn json(&self, path: &str) -> Value {
-        serde_json::from_slice(&self.get(path).expect("it is there")).expect("it is JSON")
-    }
-
-    fn set(&self, path: &str, value: &str) -> Result<(), ZkError> {
-        self.runtime.block_on(self.client.set_data(path, value.as_bytes(), None)).map(drop)
-    }
-
-    /// Deletes a tree in one transaction, like `deleteall` of ZooKeeper's own client.
-    fn delete_all(&self, base: &str) -> Option<()> {
-        let (mut paths, mut unlisted) = (Vec::new(), vec![base.to_owned()]);
-        while let Some(path) = unlisted.pop() {
-            unlisted.extend(self.children(&path).iter().map(|name| format!("{path}/{name}")));
-            paths.push(path);
-        }
-        let mut writer = self.client.new_multi_writer();
-        for path in paths.iter().rev() {
-            writer.add_delete(path, None).expect("a path");
-        }
-        self.runtime.block_on(writer.commit()).ok().map(drop)
-    }
-
-    fn create(&self, path: &str, value: &str) {
-        let options = CreateMode::Persistent.with_acls(zookeeper_client::Acls::anyone_all());
-        let parent = path.rsplit_once('/').expect("a path").0;
-        self.runtime.block_on(self.client.mkdir(parent, &options)).expect("it is writable");
-        let created = self.runtime.block_on(self.client.create(path, value.as_bytes(), &options));
-        created.expect("it is writable");
-    }
-
-    fn set_acl(&self, path: &str, acls: &[Acl]) {
-        self.runtime.block_on(self.client.set_acl(path, acls, None)).expect("it is allowed");
-    }
-
-    fn children(&self, path: &str) -> Vec<String> {
-        self.runtime.block_on(self.client.list_children(path)).expect("it is there")
-    }
-}
+use common::zookeeper::Zk;
+use common::{Agree, Cluster, Group, PATIENCE, Server, ServerKind, Store, wait_until};
 
 /// A node keeps trying to join the members, also if its first session ends before that succeeds.
 #[test]
@@ -102,7 +37,7 @@ fn a_node_that_could_not_join_at_first_joins_later() {
     let mut candidates = zk.children(&format!("{base}/candidates"));
     candidates.sort();
     let last = format!("{base}/candidates/{}", candidates[1]);
-    zk.runtime.block_on(zk.client.delete(&last, None)).expect("anybody may");
+    zk.delete(&last);
     wait_until("it is refused in the next session, too", PATIENCE, || {
         (cluster.log(1).matches("cannot write its own entries").count() >= 2).then_some(())
     });
@@ -124,7 +59,7 @@ fn a_stopping_node_keeps_the_entry_of_another_process_with_its_name() {
     let names = zk.children(&nodes);
     let entry = format!("{nodes}/{}", names[0]);
     let value = zk.json(&entry).to_string();
-    zk.runtime.block_on(zk.client.delete(&entry, None)).expect("anybody may");
+    zk.delete(&entry);
     zk.create(&entry, &value);
     assert!(cluster.stop(0).success());
     assert_eq!(zk.children(&nodes), names);
@@ -143,7 +78,7 @@ fn a_node_whose_entry_is_gone_registers_again() {
     for _ in 0..3 {
         cluster.leader_of_all();
         let entry = format!("{nodes}/{}", zk.children(&nodes)[0]);
-        zk.runtime.block_on(zk.client.delete(&entry, None)).expect("anybody may");
+        zk.delete(&entry);
         wait_until("the entry is back", PATIENCE, || zk.get(&entry).ok());
     }
 }
@@ -255,109 +190,6 @@ fn a_master_that_is_both_imported_and_configured_is_one_group_with_its_name() {
     assert_eq!(stored, [other, "g".to_owned()]);
 }
 
-/// With a login, all clients can read, but only clients with the login can write. Only the nodes
-/// can read their shared secret.
-#[test]
-fn zookeeper_allows_changes_only_with_the_login() {
-    if !Agree::Zk.is_there() {
-        return;
-    }
-    let store = Store::shared(Agree::Zk);
-    let group = Group::start(ServerKind::Redis, 1);
-    let name = group.master.addr();
-    let base = Store::new_place();
-    let flags = [
-        format!("-zk_addr={}", store.addrs()),
-        format!("-zk_path={base}"),
-        "-zk_user=guard".to_owned(),
-        format!("-masters={name}"),
-    ];
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let password = "horse battery";
-    let env = [("REDIS_FAILOVER_ZK_PASSWORD", password)];
-    let node = Daemon::start_with(&Daemon::binary(), &flags, &env);
-    wait_until_guarded(&node, &name, &group.addrs());
-    assert!(!node.log().contains(password));
-
-    let stranger = Zk::connect(&store.addrs(), None);
-    assert_eq!(stranger.json(&format!("{base}/masters")), json!([name]));
-    for path in ["masters", "groups", "leader", "lease", &format!("groups/{name}")] {
-        let written = stranger.set(&format!("{base}/{path}"), "[]");
-        assert_eq!(written, Err(ZkError::NoAuth), "{path}");
-    }
-    assert_eq!(stranger.get(&format!("{base}/secret")), Err(ZkError::NoAuth));
-    let owner = Zk::connect(&store.addrs(), Some(&format!("guard:{password}")));
-    assert!(owner.get(&format!("{base}/secret")).is_ok_and(|secret| secret.len() == 64));
-}
-
-/// Starts a node with a login, and waits until it leads.
-fn lead_with_login(addrs: &str, base: &str) -> Daemon {
-    let flags = [&format!("-zk_addr={addrs}"), &format!("-zk_path={base}"), "-zk_user=guard"];
-    let env = [("REDIS_FAILOVER_ZK_PASSWORD", "horse battery")];
-    let node = Daemon::start_with(&Daemon::binary(), &flags, &env);
-    node.wait_for_log("this node leads", PATIENCE);
-    node
-}
-
-/// By default, the nodes and codis both store their data below `/zk`.
-#[test]
-fn a_login_does_not_close_the_parents_of_the_path_to_other_programs() {
-    if !Agree::Zk.is_there() {
-        return;
-    }
-    let (addrs, root) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
-    let base = format!("{root}/zk/redis/failover");
-    let _node = lead_with_login(&addrs, &base);
-    let stranger = Zk::connect(&addrs, None);
-    stranger.create(&format!("{root}/zk/codis"), "");
-    stranger.create(&format!("{root}/zk/redis/another"), "");
-    assert_eq!(stranger.set(&base, "mine"), Err(ZkError::NoAuth));
-}
-
-#[test]
-fn a_login_opens_nothing_below_a_closed_parent() {
-    if !Agree::Zk.is_there() {
-        return;
-    }
-    let (addrs, root) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
-    let owner = Zk::connect(&addrs, Some("guard:horse battery"));
-    owner.create(&root, "");
-    owner.set_acl(&root, &[Acl::new(Permission::ALL, AuthId::authed())]);
-    let _node = lead_with_login(&addrs, &format!("{root}/redis/failover"));
-    let stranger = Zk::connect(&addrs, None);
-    assert_eq!(stranger.set(&format!("{root}/redis"), "mine"), Err(ZkError::NoAuth));
-}
-
-#[test]
-fn a_path_that_an_administrator_has_made_below_a_closed_parent_is_used() {
-    if !Agree::Zk.is_there() {
-        return;
-    }
-    let (addrs, root) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
-    let base = format!("{root}/failover");
-    let administrator = Zk::connect(&addrs, Some("admin:secret"));
-    administrator.create(&base, "");
-    administrator.set_acl(&root, &[Acl::new(Permission::ALL, AuthId::authed())]);
-    let _node = lead_with_login(&addrs, &base);
-    assert_eq!(administrator.json(&format!("{base}/masters")), json!([]));
-}
-
-/// ZooKeeper accepts every password, and refuses only the requests afterwards.
-#[test]
-fn a_node_with_a_wrong_login_or_none_says_what_to_check() {
-    if !Agree::Zk.is_there() {
-        return;
-    }
-    let (addrs, base) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
-    let _first = lead_with_login(&addrs, &base);
-    let flags = [&format!("-zk_addr={addrs}"), &format!("-zk_path={base}"), "-zk_user=guard"];
-    let env = [("REDIS_FAILOVER_ZK_PASSWORD", "wrong")];
-    let wrong = Daemon::start_with(&Daemon::binary(), &flags, &env);
-    wrong.wait_for_log("not authorized; check the password of zk_user", PATIENCE);
-    let anonymous = Daemon::start_with(&Daemon::binary(), &flags[..2], &[]);
-    anonymous.wait_for_log("not authorized; set zk_user", PATIENCE);
-}
-
 #[test]
 fn a_store_that_refuses_decisions_is_named_in_the_log() {
     if !Agree::Zk.is_there() {
@@ -392,21 +224,6 @@ fn each_outage_of_etcd_is_named_in_the_log() {
         wait_until("the log names etcd", PATIENCE, || (count() > before).then_some(()));
         store.restart(0);
     }
-}
-
-#[test]
-fn a_login_that_protects_nothing_and_a_replaced_secret_are_reported() {
-    if !Agree::Zk.is_there() {
-        return;
-    }
-    let (addrs, base) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
-    let stranger = Zk::connect(&addrs, None);
-    stranger.create(&format!("{base}/masters"), "[]");
-    stranger.create(&format!("{base}/secret"), "the old one");
-    let node = lead_with_login(&addrs, &base);
-    node.wait_for_log("everyone can still change it", PATIENCE);
-    stranger.set(&format!("{base}/secret"), "the new one").expect("it is open");
-    node.wait_for_log("was replaced in the store: restart this node", PATIENCE);
 }
 
 /// If the first listed server hangs, the node uses another one, even when it is starting its
@@ -614,108 +431,6 @@ fn a_full_etcd_is_reported_before_a_failover_needs_it() {
     assert_eq!(stored["kvs"], Value::Null, "the check stores nothing");
 }
 
-/// The record as a broker's URL.
-fn url(cluster: &Cluster) -> String {
-    let setting = |name| cluster.setting(name).expect("it was set");
-    match cluster.agree() {
-        Agree::Raft => format!("raft:{}?addr={}", cluster.data_dir(0).display(), cluster.id(0)),
-        Agree::Zk => format!("zk://{}{}", setting("-zk_addr"), setting("-zk_path")),
-        Agree::Etcd => format!("etcd://{}{}", setting("-etcd_addr"), setting("-etcd_prefix")),
-    }
-}
-
-fn migrate(from: &str, to: &str) -> (i32, String) {
-    let ended = Daemon::run(&["migrate", "--from", from, "--to", to], &[]);
-    let code = ended.status.code().expect("it ended by itself");
-    (code, format!("{}{}", ended.stdout, ended.stderr))
-}
-
-/// Moves the record from a store to Raft and back. Each group keeps its state, epochs and history.
-/// A move that would lose something is refused.
-#[test]
-fn a_record_moves_from_broker_to_broker_while_groups_are_paused() {
-    on_each_external(|agree| {
-        let mut group = Group::start(ServerKind::Redis, 2);
-        let name = group.master.addr();
-        let mut old = guard_by(agree, &group, &[]);
-        group.master.kill9();
-        let entry = old.wait_for_failover(&name);
-        let master = entry["new_master"].as_str().expect("there is one").to_owned();
-        group.master.restart();
-        let all: Vec<&Server> = group.servers().collect();
-        wait_until_settled(&old, &name, &all, &master);
-        let mut new = Cluster::plan(3);
-        let (code, said) = migrate(&url(&old), &url(&new));
-        assert!(code == 1 && said.contains("pause all groups first"), "{said}");
-
-        let paused = old.node(0).post("/v1/pause", r#"{"reason":"it moves"}"#);
-        assert_eq!(paused.status, 200, "{}", paused.body);
-        let history = old.node(0).history(&name);
-        let (code, said) = migrate(&url(&old), &url(&new));
-        assert!(code == 0 && said.contains("Copied 1 group from"), "{said}");
-        let (code, said) = migrate(&url(&old), &url(&new));
-        assert!(code == 1 && said.contains("already"), "{said}");
-        for node in 0..3 {
-            old.stop(node);
-        }
-        new.start_all();
-        new.wait_masters(&[&master], PATIENCE);
-        wait_until("all three vote", PATIENCE, || (new.member_addrs(0).len() == 3).then_some(()));
-        assert_eq!(new.node(1).history(&name), history);
-        assert_eq!(new.node(1).group(&name).expect("it is there")["status"], "paused");
-        let resumed = new.node(2).post("/v1/resume", "");
-        assert_eq!(resumed.status, 200, "{}", resumed.body);
-
-        // The epochs continue: the next failover has the next epoch.
-        group.server_mut(&master).process().kill9();
-        let entry = new.wait_for_failovers(&name, 2);
-        assert_eq!((&entry["outcome"], &entry["epoch"]), (&"done".into(), &2.into()), "{entry:#}");
-        let master = entry["new_master"].as_str().expect("there is one").to_owned();
-
-        // Move back to an empty location, because the previous one still has groups.
-        let paused = new.node(0).post("/v1/pause", "{}");
-        assert_eq!(paused.status, 200, "{}", paused.body);
-        let leader = new.leader_of_all();
-        let history = new.node(leader).history(&name);
-        let from = format!("raft:{}?addr={}", new.data_dir(leader).display(), new.id(leader));
-        let (code, said) = migrate(&from, &url(&old));
-        assert!(code == 1, "a node that runs has its store to itself: {said}");
-        for node in 0..3 {
-            new.stop(node);
-        }
-        let (code, said) = migrate(&from, &url(&old));
-        assert!(code == 1 && said.contains("groups are there already"), "{said}");
-        let mut back = Cluster::plan_by(agree, 1);
-        let (code, said) = migrate(&from, &url(&back));
-        assert!(code == 0, "{said}");
-        back.start_all();
-        back.wait_masters(&[&master], PATIENCE);
-        assert_eq!(back.node(0).history(&name), history);
-        assert_eq!(back.node(0).group(&name).expect("it is there")["epoch"], 2);
-    });
-}
-
-#[test]
-fn migrate_refuses_missing_or_invalid_brokers() {
-    for (args, word) in [
-        (&["migrate"][..], "--from and --to"),
-        (&["migrate", "--from", "zk://a/b"], "--from and --to"),
-        (&["migrate", "--from", "redis://a", "--to", "zk://a"], "flag -from"),
-        (&["migrate", "--from", "zk://a", "--to", "zk://u:secret@a"], "flag -to"),
-        (
-            &["-broker=zk", "migrate", "--from", "zk://a", "--to", "raft:/x?addr=a:1"],
-            "before the command",
-        ),
-    ] {
-        let ended = Daemon::run(args, &[]);
-        assert_eq!(ended.status.code(), Some(2), "{args:?}: {}", ended.stderr);
-        assert!(ended.stderr.contains(word), "{args:?}: {}", ended.stderr);
-        assert!(!ended.stderr.contains("secret"), "{}", ended.stderr);
-    }
-    let (code, said) = migrate("raft:/no/such/directory?addr=127.0.0.1:1", "zk://127.0.0.1:1/x");
-    assert!(code == 1 && said.contains("there is no record in /no/such/directory"), "{said}");
-}
-
 /// Hundreds of groups do not fit into one write, or into one value.
 #[test]
 fn many_groups_are_registered_at_once() {
@@ -763,7 +478,7 @@ fn a_leader_whose_candidate_entry_is_deleted_stops_leading() {
     let mut candidates = zk.children(&format!("{base}/candidates"));
     candidates.sort();
     let first = format!("{base}/candidates/{}", candidates[0]);
-    zk.runtime.block_on(zk.client.delete(&first, None)).expect("anybody may");
+    zk.delete(&first);
     wait_until("the other one leads", PATIENCE, || {
         let found = cluster.find_leader()?;
         (found != leader).then_some(())
