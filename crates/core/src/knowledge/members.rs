@@ -36,6 +36,8 @@ struct Member {
     /// The key count of the last process at this address that belonged to the group and has ended. Other processes do not
     /// count, or a foreign server would vouch for itself by restarting.
     keys_left: u64,
+    /// The last history of the group that was read at this address. The record forgets it after a few restarts or promotions.
+    group_history: Option<ReplicationId>,
     /// Set while the server at this address has nothing in common with the group. Rarely set.
     partners: Option<Box<Partners>>,
     /// The last history that it copied from another server under the master's name. Only a live link shows that.
@@ -136,11 +138,7 @@ impl Members {
                 member.has_stale_listing = master.is_some_and(|it| entry.is_listed_by(it, addr));
             }
             member.update_interim(entry, watches, addr, watch);
-            // The recorded master may only have restarted with an unknown name in its configuration file.
-            match watch.facts().filter(|facts| *addr != entry.master && entry.is_unrelated(facts)) {
-                Some(facts) => member.partners.get_or_insert_default().update(entry, facts),
-                None => member.partners = None,
-            }
+            member.update_partners(entry, addr, watch);
         }
     }
 
@@ -202,6 +200,18 @@ impl Members {
 }
 
 impl Member {
+    fn update_partners(&mut self, entry: &GroupEntry, addr: &Addr, watch: &Watch) {
+        let new = watch.facts().filter(|facts| facts.replication_id != self.group_history);
+        if let Some(facts) = new.filter(|facts| entry.has_history(&facts.replication_id)) {
+            self.group_history.clone_from(&facts.replication_id);
+        }
+        // The recorded master may only have restarted with an unknown name in its configuration file.
+        match new.filter(|facts| *addr != entry.master && entry.is_unrelated(facts)) {
+            Some(facts) => self.partners.get_or_insert_default().update(entry, facts),
+            None => self.partners = None,
+        }
+    }
+
     fn update_interim(
         &mut self,
         entry: &GroupEntry,

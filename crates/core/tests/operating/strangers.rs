@@ -153,3 +153,41 @@ fn the_diagnosis_says_when_the_protection_of_a_large_stranger_ends() {
     desk.pass(3_000);
     assert_eq!(desk.servers[&1].follows, Some(2));
 }
+
+/// The record keeps only the last few histories, and a replica that is known by its name can get another address.
+#[test]
+fn an_old_master_is_demoted_although_its_history_and_the_address_of_its_replica_are_forgotten() {
+    let mut desk = Desk::new();
+    desk.hang(1);
+    desk.pass(5_000);
+    assert_eq!(desk.master(), 2);
+    for port in [2, 3] {
+        desk.server(port).second = None;
+    }
+    desk.pass(3_000);
+    desk.commit(|entry| entry.lineage.truncate(1));
+    // When it wakes up, it still lists a replica at the address that this one had.
+    desk.servers.insert(OUTSIDE, Server { follows: Some(1), ..desk.servers[&3].clone() });
+    desk.start(1);
+    assert!(why(&desk).contains("replicas that do not belong to this group"), "{}", why(&desk));
+    desk.server(OUTSIDE).mood = Mood::Refuses;
+    desk.pass(20_000);
+    assert_eq!(desk.servers[&1].follows, Some(2), "{}", why(&desk));
+}
+
+#[test]
+fn an_old_master_that_has_copied_a_foreign_server_is_left_alone_when_it_is_promoted() {
+    let mut desk = Desk::new();
+    desk.hang(1);
+    desk.pass(5_000);
+    let old = desk.server(1);
+    (old.follows, old.history) = (Some(OUTSIDE), "of others".to_owned());
+    desk.servers
+        .insert(OUTSIDE, Server { mood: Mood::Serves, follows: None, ..desk.servers[&1].clone() });
+    desk.commands.clear();
+    desk.start(1);
+    desk.promotions += 100;
+    desk.promote_by_hand(1);
+    desk.pass(60_000);
+    assert_left_alone(desk);
+}
