@@ -140,7 +140,7 @@ impl Watch {
                     self.note_no_count(now, seq);
                 }
                 if let Some(socket) = &socket {
-                    self.resolution.answered(socket, before, self.same_process_since());
+                    self.resolution.answered(socket, asked_at, before, self.same_process_since());
                 }
                 if let Some(run_id) = process {
                     self.resolution.note_process(run_id);

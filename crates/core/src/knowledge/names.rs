@@ -291,7 +291,10 @@ impl GroupEntry {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::event::{Health, Probed};
     use crate::instance::Link;
     use crate::policy::Policy;
     use crate::sample::{addr, answered, at, master, replica, watches, with_see};
@@ -313,5 +316,27 @@ mod tests {
         let mut commanded_by_other_node = answered(1, master(at(0)));
         commanded_by_other_node.read(at(5), second(5));
         assert!(stays_apart(commanded_by_other_node));
+    }
+
+    /// Otherwise a server that restarts at a reused address looks like two, and loses its name.
+    #[test]
+    fn an_answer_that_is_read_late_only_shows_that_its_server_ran_when_it_was_asked() {
+        let policy = Policy::default();
+        let probe = |watch: &mut Watch, port, asked_ms, read_ms| {
+            let (seq, _) = watch.due(at(asked_ms), &policy).expect("asked");
+            let facts = Facts { run_id: Some(format!("at {port}").into()), ..master(at(asked_ms)) };
+            let (facts, socket) = (Some(Box::new(facts)), Some(Arc::new(addr(port))));
+            let reply = Probed::Replied { health: Health::Fine, facts, socket };
+            watch.probed(at(read_ms), seq, reply, &policy);
+        };
+        let ran_together = |asked_ms| {
+            let [mut name, mut there] = [1, 2].map(|port| Watch::new(at(0), &addr(port), &policy));
+            probe(&mut name, 1, asked_ms, 300);
+            probe(&mut there, 2, 200, 210);
+            probe(&mut name, 2, 5000, 5001);
+            left_beside(&name, &there).is_some()
+        };
+        assert!(ran_together(250));
+        assert!(!ran_together(100));
     }
 }

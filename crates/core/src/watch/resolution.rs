@@ -13,6 +13,8 @@ pub(super) struct Resolution {
     at: Option<Arc<Addr>>,
     /// The process that answered there.
     run_id: Option<Arc<str>>,
+    /// When it was asked. Its answer may have waited for a slow node, so it only proves that the process ran until then.
+    asked_at: Time,
     /// The first and the last of the recent answers after which the process may have been replaced.
     interrupted: Option<(Time, Time)>,
     /// Since when that process had answered.
@@ -44,14 +46,16 @@ impl Resolution {
     pub(super) fn answered(
         &mut self,
         socket: &Arc<Addr>,
+        asked_at: Time,
         before: Option<Time>,
         process_since: Time,
     ) {
         let left = self.at.replace(Arc::clone(socket)).filter(|left| left != socket);
         let began = std::mem::replace(&mut self.process_since, process_since);
+        let asked_before = std::mem::replace(&mut self.asked_at, asked_at);
         let Some(at) = before.filter(|at| left.is_some() || *at < process_since) else { return };
         let recent = self.interrupted.filter(|(_, last)| at.since(*last) < NAME_OUTDATED_MAX);
-        let certain_at = recent.map_or(at, |(first, _)| first);
+        let certain_at = recent.map_or(asked_before, |(first, _)| first);
         self.interrupted = Some((certain_at, at));
         if let Some(left) = left {
             let was_settled = at.since(began) >= NAME_OUTDATED_MAX;
