@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::daemon::instance;
+use super::http::Response;
 use super::{Daemon, Group, PATIENCE, Server, ServerKind, now, wait_until};
 
 /// The time limit for a decision after `kill -9`, from the program's first sign to the verified
@@ -123,14 +124,29 @@ pub fn switch_over(daemon: &Daemon, name: &str, body: &str) -> Value {
     wait_until(&format!("{name} has another master on request"), PATIENCE, || {
         let answer = daemon.post(&format!("/v1/groups/{name}/switchover"), body);
         let is_early = matches!(answer.error_code(), Some("busy" | "no_leader" | "no_quorum"));
-        if is_early
-            || answer.error_code() == Some("refused") && answer.body.contains("does not answer")
-        {
+        if is_early || is_refused_for_silence(&answer) {
             return None;
         }
         assert_eq!(answer.status, 200, "{}", answer.body);
         (answer.json["outcome"] != "undone").then_some(answer.json)
     })
+}
+
+/// Forces a failover to one server, and returns the answer. Retries if that server answered too
+/// late, like [`switch_over`].
+#[track_caller]
+pub fn force_failover(daemon: &Daemon, name: &str, to: &str) -> Value {
+    let body = format!(r#"{{"to":"{to}","force":true}}"#);
+    let answer = wait_until(&format!("{to} answers the leader in time"), PATIENCE, || {
+        let answer = daemon.post(&format!("/v1/groups/{name}/failover"), &body);
+        (!is_refused_for_silence(&answer)).then_some(answer)
+    });
+    assert_eq!(answer.json["outcome"], "done", "{}", answer.body);
+    answer.json
+}
+
+fn is_refused_for_silence(answer: &Response) -> bool {
+    answer.error_code() == Some("refused") && answer.body.contains("does not answer")
 }
 
 /// The failovers of a group, newest first.

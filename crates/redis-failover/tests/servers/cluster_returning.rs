@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use common::netns::Host;
 use common::scenario::{
-    assert_demoted, demotions, failovers, holds_for, play, step_names, times_told,
+    assert_demoted, demotions, failovers, force_failover, holds_for, play, step_names, times_told,
 };
 use common::together::{
     QUIET, assert_promoted_once, guard, guard_with_faulty_leader, holds_quiet, start_guard,
@@ -230,10 +230,7 @@ fn without_the_recorded_master() -> (Group, Cluster, String) {
 #[test]
 fn while_the_recorded_master_is_down_only_an_operator_changes_the_old_master() {
     let (group, cluster, name) = without_the_recorded_master();
-    let path = format!("/v1/groups/{name}/failover");
-    let follower = cluster.node(cluster.follower());
-    let answer = follower.post(&path, &format!(r#"{{"to":"{name}","force":true}}"#));
-    assert_eq!(answer.json["outcome"], "done", "{}", answer.body);
+    force_failover(cluster.node(cluster.follower()), &name, &name);
     cluster.wait_masters(&[&name], PATIENCE);
     assert_eq!(
         (group.master.role(), group.master.cmd(&["GET", "kept"])),

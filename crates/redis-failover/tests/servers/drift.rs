@@ -8,7 +8,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use common::daemon::instance;
-use common::scenario::{guard, holds_for, on_each_kind, wait_for_entry, wait_until_follows};
+use common::scenario::{
+    force_failover, guard, holds_for, on_each_kind, wait_for_entry, wait_until_follows,
+};
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, together, wait_until};
 
 /// Ten seconds, plus the time for a probe, a request and a decision.
@@ -187,9 +189,7 @@ fn the_writes_of_a_failover_by_hand_that_the_node_has_missed_are_left_to_the_ope
     group.master.restart();
     daemon.thaw();
     daemon.wait_until_said(&name, "may have writes that no other instance has");
-    let body = format!(r#"{{"to":"{}","force":true}}"#, heir.addr());
-    let answer = daemon.post(&format!("/v1/groups/{name}/failover"), &body);
-    assert_eq!(answer.status, 200, "{}", answer.body);
+    force_failover(&daemon, &name, &heir.addr());
     group.master.wait_for_link(heir);
     assert_eq!(group.master.cmd(&["GET", "meanwhile"]), "written");
 }

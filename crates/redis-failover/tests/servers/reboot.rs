@@ -6,7 +6,9 @@ use crate::common;
 use std::time::Duration;
 
 use common::child::{Owned, kill9_together};
-use common::scenario::{demotions, holds_for, on_each_kind, times_told, wait_until_guarded};
+use common::scenario::{
+    demotions, force_failover, holds_for, on_each_kind, times_told, wait_until_guarded,
+};
 use common::together::{start_guard, wait_for_diagnosis_at, wait_until_settled};
 use common::{Cluster, Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
@@ -390,9 +392,7 @@ fn without_its_master_a_group_waits_for_a_person() {
         holds_for(WATCHED, "nobody is promoted by itself", || {
             others.iter().all(|addr| times_told(stage.group.server(addr)) == 0)
         });
-        let path = format!("/v1/groups/{}/failover", stage.name);
-        let answer = daemon.post(&path, &format!(r#"{{"to":"{}","force":true}}"#, others[0]));
-        assert_eq!(answer.json["outcome"], "done", "{}", answer.body);
+        force_failover(daemon, &stage.name, &others[0]);
         stage.group.server(&others[1]).wait_for_link(stage.group.server(&others[0]));
         for addr in &others {
             assert_has_all(stage.group.server(addr));

@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use common::netns::Host;
 use common::scenario::{
-    assert_demoted, assert_no_other_failover, demotions, failovers, guard, holds, holds_for,
-    on_each_kind, play, times_told, wait_for_demotion, wait_for_diagnosis, wait_for_failover,
-    wait_until_follows,
+    assert_demoted, assert_no_other_failover, demotions, failovers, force_failover, guard, holds,
+    holds_for, on_each_kind, play, times_told, wait_for_demotion, wait_for_diagnosis,
+    wait_for_failover, wait_until_follows,
 };
 use common::together::start_guard;
 use common::witness::Idler;
@@ -290,9 +290,7 @@ fn the_old_master_is_not_wiped_when_the_recorded_master_returns_empty() {
         assert_untouched(&group, &daemon, &name);
         let reason = view["diagnosis"]["reason"].as_str().expect("a sentence");
         assert!(reason.contains(&name) && reason.contains("force"), "{reason}");
-        let path = format!("/v1/groups/{name}/failover");
-        let answer = daemon.post(&path, &format!(r#"{{"to":"{name}","force":true}}"#));
-        assert_eq!(answer.json["outcome"], "done", "{}", answer.body);
+        force_failover(&daemon, &name, &name);
         wait_until_follows(&daemon, &name, &group.replicas[0], &group.master);
         wait_until("the data is everywhere", PATIENCE, || {
             (group.replicas[0].try_cmd(&["GET", "kept"]).as_deref() == Ok("1")).then_some(())

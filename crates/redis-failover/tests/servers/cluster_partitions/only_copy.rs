@@ -1,10 +1,15 @@
 //! One server has data that the recorded master lacks. They survive the next change of master.
 
 use super::*;
+use crate::common::scenario::{force_failover, switch_over};
 
 impl Stage {
     fn wait_until_said(&self, words: &str) {
         self.cluster.node(self.cluster.leader()).wait_until_said(&self.name, words);
+    }
+
+    fn force_failover(&self, to: &str) -> Value {
+        force_failover(self.cluster.node(self.cluster.leader()), &self.name, to)
     }
 
     /// Waits until all servers follow the first replica, and have this key. It is the master of the next round.
@@ -71,11 +76,12 @@ fn a_replica_that_was_promoted_by_hand_keeps_its_writes_through_a_switchover() {
         stage.wait_for_state(stage.cluster.leader(), &stage.group.master.addr(), "up");
         stage.request("resume", "");
         stage.wait_until_said("writes that no other instance has");
-        stage.request("switchover", &format!(r#"{{"to":"{other}","timeout_ms":10000}}"#));
+        let body = format!(r#"{{"to":"{other}","timeout_ms":10000}}"#);
+        switch_over(stage.cluster.node(stage.cluster.leader()), &stage.name, &body);
         stage.cluster.wait_masters(&[&other], PATIENCE);
         stage.wait_until_said("writes that no other instance has");
 
-        stage.request("failover", &format!(r#"{{"to":"{interim}","force":true}}"#));
+        stage.force_failover(&interim);
         stage.end_round(key);
     }
 }
@@ -93,9 +99,7 @@ fn a_forced_failover_to_an_empty_replica_can_be_taken_back_after_clients_have_wr
         stage.wait_for_state(leader, &empty, "down");
         stage.group.replicas[0].restart();
         stage.wait_for_state(leader, &empty, "up");
-        let path = format!("/v1/groups/{}/failover", stage.name);
-        let body = format!(r#"{{"to":"{empty}","force":true}}"#);
-        let answer = stage.cluster.node(leader).post(&path, &body).body;
+        let answer = stage.force_failover(&empty).to_string();
         assert!(answer.contains("clients will not find their data"), "{answer}");
         stage.network.heal(stage.master_host(), stage.replica_host(0));
 
@@ -103,7 +107,7 @@ fn a_forced_failover_to_an_empty_replica_can_be_taken_back_after_clients_have_wr
         // A node counts the keys of a server when it connects.
         stage.group.replicas[0].cmd(&["CLIENT", "KILL", "TYPE", "normal"]);
         stage.wait_until_said(&format!("more than {}", round * 1_000));
-        stage.request("failover", &format!(r#"{{"to":"{full}","force":true}}"#));
+        stage.force_failover(&full);
         let servers: Vec<&Server> = stage.group.servers().collect();
         wait_until_settled(&stage.cluster, &stage.name, &servers, &full);
         assert_eq!(stage.group.replicas[0].cmd(&["GET", "key:10000"]), "10000");

@@ -9,8 +9,9 @@ use super::habits::make_forgotten;
 use crate::common::daemon::instance;
 use crate::common::ledisdb::{CopyInTransit, full_copies};
 use crate::common::scenario::{
-    CRASH_GAP_MAX, HANG_GAP_MAX, failovers, guard, guard_by_file, holds_for, step_names,
-    switch_over, wait_for_diagnosis, wait_for_entry, wait_for_failover, wait_until_guarded,
+    CRASH_GAP_MAX, HANG_GAP_MAX, failovers, force_failover, guard, guard_by_file, holds_for,
+    step_names, switch_over, wait_for_diagnosis, wait_for_entry, wait_for_failover,
+    wait_until_guarded,
 };
 use crate::common::{
     Daemon, Group, Options, PATIENCE, Server, ServerKind, Writer, now, wait_until,
@@ -479,9 +480,7 @@ fn all_servers_get_the_writes_of_a_server_that_is_promoted_by_force() {
         chosen.cmd(&["SET", "later", key]);
         same_data(master, &[other], &[key]);
         chosen.replica_of(&gone);
-        let body = format!(r#"{{"to":"{}","force":true}}"#, chosen.addr());
-        let answer = daemon.post(&format!("/v1/groups/{name}/failover"), &body);
-        assert_eq!(answer.status, 200, "{}", answer.body);
+        force_failover(&daemon, &name, &chosen.addr());
         for replica in [master, other] {
             daemon.wait_for(&name, PATIENCE, |view| {
                 view["master"] == chosen.addr()
