@@ -1,7 +1,7 @@
 //! One server has data that the recorded master lacks. They survive the next change of master.
 
 use super::*;
-use crate::common::scenario::{force_failover, switch_over};
+use crate::common::scenario::force_failover;
 
 impl Stage {
     fn wait_until_said(&self, words: &str) {
@@ -76,8 +76,7 @@ fn a_replica_that_was_promoted_by_hand_keeps_its_writes_through_a_switchover() {
         stage.wait_for_state(stage.cluster.leader(), &stage.group.master.addr(), "up");
         stage.request("resume", "");
         stage.wait_until_said("writes that no other instance has");
-        let body = format!(r#"{{"to":"{other}","timeout_ms":10000}}"#);
-        switch_over(stage.cluster.node(stage.cluster.leader()), &stage.name, &body);
+        stage.request("switchover", &format!(r#"{{"to":"{other}","timeout_ms":10000}}"#));
         stage.cluster.wait_masters(&[&other], PATIENCE);
         stage.wait_until_said("writes that no other instance has");
 
