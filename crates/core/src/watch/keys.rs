@@ -109,14 +109,7 @@ impl KeyCounts {
         is_loading: bool,
         is_flushed: bool,
     ) -> bool {
-        let replaced = before.filter(|before| {
-            let claims_data = facts.was_linked() || facts.offset > 0;
-            let is_news = before.backlog_from.is_some() || before.is_syncing() && claims_data;
-            let is_promoted = facts.is_master() && !before.is_master();
-            facts.is_other_data(before)
-                || is_news && facts.may_have_failed_to_load()
-                || is_promoted && facts.lacks_backlog()
-        });
+        let replaced = before.filter(|before| facts.may_have_dropped_data_of(before));
         if let Some(before) = replaced {
             // A master that begins a new history for its first replica keeps its data.
             if !before.is_master() || !facts.is_master() || facts.second_replication_id.is_some() {
@@ -155,5 +148,18 @@ impl KeyCounts {
         self.first.get_or_insert(keys);
         (self.outdated, self.asked, self.gives_none) = (false, None, false);
         self.most = self.most.max(keys);
+    }
+}
+
+impl Facts {
+    /// Whether the data of an earlier reading may be gone. A server that deletes them for a full copy drops its backlog, and
+    /// keeps reporting their history.
+    fn may_have_dropped_data_of(&self, before: &Self) -> bool {
+        let had_backlog = before.backlog_from.is_some();
+        let has_left_copy = before.is_syncing() && (self.was_linked() || self.offset > 0);
+        let is_promoted = self.is_master() && !before.is_master();
+        self.is_other_data(before)
+            || (had_backlog || has_left_copy) && self.may_have_failed_to_load()
+            || (had_backlog && self.is_syncing() || is_promoted) && self.lacks_backlog()
     }
 }

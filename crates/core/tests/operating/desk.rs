@@ -45,6 +45,8 @@ pub(crate) struct Server {
     pub(crate) priority: u32,
     /// A link that does not come up although its master serves.
     pub(crate) broken: bool,
+    /// A broken link is reported as a full copy in progress.
+    pub(crate) is_copying: bool,
     /// For how many seconds it reports its link as down, if it ever had a link.
     pub(crate) broken_secs: Option<u64>,
     /// Its offset advances with writes, because it once had a replica.
@@ -135,6 +137,7 @@ impl Desk {
             offset: 100,
             priority: 100,
             broken: false,
+            is_copying: false,
             broken_secs: Some(0),
             counts: true,
             keys: 10,
@@ -229,6 +232,9 @@ impl Desk {
                 self.server(port).history = history;
                 self.server(port).keys = keys;
                 Role::Replica { master: addr(of), link: Link::Up { last_io_secs: 0 } }
+            }
+            Some(of) if server.is_copying => {
+                Role::Replica { master: addr(of), link: Link::Syncing }
             }
             Some(of) => {
                 let since_secs = server.broken_secs;

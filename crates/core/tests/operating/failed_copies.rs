@@ -190,3 +190,23 @@ fn the_old_master_keeps_its_data_if_its_restarted_successor_deletes_its_own_befo
     desk.pass(30_000);
     assert_eq!((desk.server(1).follows, desk.server(1).keys), (None, 5_000));
 }
+
+/// The pause lets the replicas begin their copies of the empty master. The copy of server 2 takes long.
+#[test]
+fn a_replica_that_has_deleted_its_data_for_a_running_copy_does_not_replace_an_emptied_master() {
+    for (keys_left, expected) in [(0, vec![]), (5_000, vec![2])] {
+        let mut desk = filled();
+        desk.pause(None);
+        desk.server(2).broken = true;
+        let master = desk.server(1);
+        (master.life, master.keys, master.offset) = (1, 0, 0);
+        master.history = "restarted".to_owned();
+        desk.handle(Event::Ended { addr: addr(1) });
+        desk.pass(1_000);
+        desk.server(2).is_copying = true;
+        fail_copy(&mut desk, 2, keys_left);
+        desk.pass(2_000);
+        desk.resume();
+        assert_eq!(promoted(&desk), expected);
+    }
+}
