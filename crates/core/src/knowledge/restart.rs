@@ -108,8 +108,9 @@ impl See<'_> {
         // Another group's server behind the address has none of this group's data, however much it holds.
         let foreign = self.other_group_at_master(watch, facts);
         let keys = if foreign.is_some() { Some(0) } else { watch.keys_since(since) };
-        // It may have become the recorded master long after it restarted, and was not asked before that.
-        let asked_since = since.max(self.reign.since());
+        // It may have become the recorded master long after it restarted, and an instance may have joined since.
+        let joined_at = self.watches.values().map(Watch::watched_since);
+        let asked_since = joined_at.fold(since.max(self.reign.since()), Time::max);
         let until = asked_since + self.policy.corroboration_timeout;
         let new = NewProcess { watch, facts, keys, is_asking: now < until };
         let is_count_old = watch.keys_since(now - COUNT_AGE_MAX).is_none();

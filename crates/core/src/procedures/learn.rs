@@ -42,6 +42,12 @@ impl Learning {
             see.join(&mut entry, &one, &other);
         }
         see.join_dead_twins(&mut entry);
+        let what = || format!("what was learned about {}", see.name);
+        if entry.instances.keys().any(|addr| see.watches.get(addr).is_none()) {
+            // A name has left an address. The server there may be the master, so nothing else is learned before it is asked.
+            plan.propose(what(), entry, None);
+            return true;
+        }
         see.drop_foreign_replicas(&mut entry);
         self.lists_foreign_replica = see.replicas_owned_by_others().next().is_some();
         learn_from_master(see, &mut entry);
@@ -57,7 +63,7 @@ impl Learning {
         if entry == *see.record && (history.is_none() || has_run_id) {
             return false;
         }
-        plan.propose(format!("what was learned about {}", see.name), entry, history);
+        plan.propose(what(), entry, history);
         true
     }
 

@@ -137,6 +137,61 @@ fn the_masters_address_stays_if_its_name_comes_back_at_the_address_of_a_dead_rep
     assert_eq!(desk.hosts(), ["10.0.0.1", "a 10.0.0.2"]);
 }
 
+/// A server with `keys` keys has the address of the dead replica, and the name of the running master.
+fn name_at_address_of_dead_replica(keys: u64) -> Desk {
+    let mut desk = group_of_two("10.0.0.1", &[], false);
+    desk.keys.extend([(ip(1), 1000), (ip(2), keys)]);
+    desk.stop(&[2]);
+    desk.histories.insert(ip(2), "other");
+    desk.may_follow = Some(ip(1));
+    desk.now = desk.now + Duration::from_millis(1);
+    desk.start("a", 2, listing(&[]));
+    desk
+}
+
+/// With about as many keys, the other server looks like the master after it has loaded an append-only file.
+#[test]
+fn a_master_stays_the_master_when_its_name_moves_to_the_address_of_a_dead_replica() {
+    for (keys, repointed) in [(990, None), (0, Some(on_host("a")))] {
+        let mut desk = name_at_address_of_dead_replica(keys);
+        // The address answers first, as after a restart.
+        for addr in [ip(2), on_host("a")] {
+            desk.handle(Event::Ended { addr });
+        }
+        desk.pass(3000);
+        assert_eq!(desk.hosts(), ["10.0.0.1", "a 10.0.0.2"]);
+        assert_eq!((&desk.entry().master, desk.entry().epoch), (&ip(1), 0), "{keys}");
+        assert_eq!(desk.repointed, BTreeSet::from_iter(repointed));
+    }
+}
+
+#[test]
+fn both_servers_stay_in_the_group_when_the_name_returns_from_the_address_of_a_dead_replica() {
+    let mut desk = name_at_address_of_dead_replica(990);
+    for addr in [ip(2), on_host("a")] {
+        desk.handle(Event::Ended { addr });
+    }
+    desk.pass(3000);
+    desk.sockets.insert(on_host("a"), ip(1));
+    desk.pass(310_000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "10.0.0.2"]);
+    assert_eq!((&desk.entry().master, desk.entry().epoch), (&ip(1), 0));
+}
+
+#[test]
+fn a_restart_that_was_judged_without_the_masters_former_address_is_judged_again() {
+    let mut desk = name_at_address_of_dead_replica(990);
+    desk.handle(Event::Leadership(Leadership::None));
+    for addr in [ip(2), on_host("a")] {
+        desk.handle(Event::Ended { addr });
+    }
+    desk.pass(1000);
+    desk.handle(Event::Leadership(Leadership::Leader(Token(2))));
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "a 10.0.0.2"]);
+    assert_eq!(desk.entry().master, ip(1));
+}
+
 #[test]
 fn both_addresses_stay_if_the_masters_name_moves_away_for_a_moment_and_back() {
     let mut desk = group_of_two("10.0.0.1", &[], false);

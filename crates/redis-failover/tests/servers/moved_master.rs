@@ -75,6 +75,33 @@ fn a_master_stays_when_its_name_is_moved_while_no_node_runs() {
     master_stays(0, false);
 }
 
+/// A new node reads the same process under the name and at the replica's address, as if the master had restarted there.
+#[test]
+fn a_master_stays_when_its_name_is_moved_to_another_server_at_the_address_of_its_replica() {
+    let Some(network) = Network::start(3) else { return };
+    let [here, first, second] = [0, 1, 2].map(|at| network.host(at));
+    let on = |host| Options::new().on(host).at(PORT);
+    for _ in 0..3 {
+        here.let_name_mean("db", first);
+        let Group { master, replicas, .. } =
+            Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
+        master.fill(KEYS);
+        let dir = common::temporary_dir();
+        let mut node = start_node(here, dir.path());
+        wait_until_guarded(&node, NAME, &[replicas[0].addr()]);
+        node.stop();
+        drop(replicas);
+        let other = Server::start(ServerKind::Redis, &on(second));
+        other.fill(KEYS);
+        here.let_name_mean("db", second);
+
+        let node = start_node(here, dir.path());
+        node.wait_for_master(&master.addr(), PATIENCE);
+        node.wait_for_log(&format!("{NAME} was a replica and is a master now"), PATIENCE);
+        assert_eq!([master.role(), other.role()], ["master"; 2], "{}", node.log());
+    }
+}
+
 /// The old host has lost its power, so the replica's link still seems to be up when the master starts empty on another host.
 #[test]
 fn a_replica_is_promoted_when_the_former_address_does_not_answer() {

@@ -2,18 +2,18 @@
 //! replica still has its link, the name may have been moved, and a failover would leave two masters.
 //!
 //! Only instances are probed. So the former address joins the group until it has answered: it becomes the master's address if
-//! the recorded process still runs there, and leaves again otherwise.
+//! the recorded process still runs there, and leaves again otherwise. If the name has moved to the address of another instance,
+//! the former address is a member already, and no search is needed.
 
 use std::sync::Arc;
 
 use crate::addr::Addr;
-use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::death::SeenDeath;
 use crate::knowledge::identity::is_of_another_host;
 use crate::limits::INSTANCES_PER_GROUP_MAX;
 use crate::plan::Plan;
-use crate::record::Known;
+use crate::record::{GroupEntry, Known};
 use crate::time::Time;
 use crate::watch::Watch;
 
@@ -41,25 +41,19 @@ impl MovedName {
         true
     }
 
-    /// Continues a search, which another leader may have begun. Returns whether there is one.
+    /// Continues a search, which another leader may have begun. Returns whether there is one, or the master was found without.
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
         let (see, name) = (plan.see, &plan.see.record.master);
-        let Some(former) = see.record.searched_address() else { return false };
+        let Some(former) = see.record.searched_address() else { return find_among_members(plan) };
         let Some((watch, there)) = see.master().zip(see.watches.get(former)) else { return false };
         let since = there.watched_since().max(see.term.since());
         if !plan.read_all(since) {
             return true;
         }
         let mut entry = see.record.draft();
-        let is_master = |facts: &Facts| facts.is_master() && facts.run_id == entry.master_run_id;
-        if other_process(see, watch, since).is_some()
-            && there.facts_since(since).is_some_and(is_master)
-        {
+        if other_process(see, watch, since).is_some() && runs_master(see, there, since) {
             entry.split_moved_name(name, watch.last_address(), former);
-            let what = format!("{name} leads to another server now");
-            let reason = format!("{what}; the master still runs, and is monitored as {former}");
-            plan.warn(name, format!("clients that connect to {name} do not reach the master: point that name at {former} again"));
-            plan.propose(what, entry, Some(see.replica_event(see.now, see.ctx.me, name, reason)));
+            propose_found(plan, entry);
         } else {
             self.searched_for = watch.facts().and_then(|facts| facts.run_id.clone());
             entry.instances.remove(former);
@@ -85,6 +79,41 @@ impl MovedName {
             is_free(former) && !see.is_foreign(former) && !is_of_another_host(former, socket)
         })
     }
+}
+
+/// Proposes that the address which the name has left is the master's, if that is a member and the recorded process still answers
+/// there. Returns whether it did. The name stays an instance, because it may only be outdated.
+fn find_among_members(plan: &mut Plan<'_>) -> bool {
+    let Some(former) = member_with_master(plan.see) else { return false };
+    let entry = GroupEntry { master: former.clone(), ..plan.see.record.draft() };
+    propose_found(plan, entry);
+    true
+}
+
+fn member_with_master<'a>(see: &'a See<'_>) -> Option<&'a Addr> {
+    let (name, watch) = (&see.record.master, see.master()?);
+    other_process(see, watch, see.record.process_known_at())?;
+    let (former, _) = see.others().find(|(addr, there)| {
+        let had_name = see.record.instances.get(addr).is_some_and(|it| it.names.contains(name));
+        had_name && !addr.is_name() && runs_master(see, there, watch.process_since())
+    })?;
+    Some(former)
+}
+
+/// Proposes an entry in which the master is known by the address that its name has left.
+fn propose_found(plan: &mut Plan<'_>, entry: GroupEntry) {
+    let (see, name, former) = (plan.see, &plan.see.record.master, &entry.master);
+    let what = format!("{name} leads to another server now");
+    let reason = format!("{what}; the master still runs, and is monitored as {former}");
+    plan.warn(name, format!("clients that connect to {name} do not reach the master: point that name at {former} again"));
+    plan.propose(what, entry, Some(see.replica_event(see.now, see.ctx.me, name, reason)));
+}
+
+/// Whether an instance was read as the recorded process, and as a master, at `since` or later.
+fn runs_master(see: &See<'_>, there: &Watch, since: Time) -> bool {
+    there
+        .facts_since(since)
+        .is_some_and(|facts| facts.is_master() && facts.run_id == see.record.master_run_id)
 }
 
 /// The run id that was read under the master's name at `since` or later, if it is not the recorded one.
