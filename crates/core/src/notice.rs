@@ -38,7 +38,7 @@ pub enum What {
     GroupAdded,
     /// A group is no longer guarded.
     GroupRemoved,
-    /// A registered address turned out to lead to this master.
+    /// A registered address turned out to lead to this master, or the master is known by this address from now on.
     MasterFound {
         /// The master.
         master: Addr,

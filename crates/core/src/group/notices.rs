@@ -152,10 +152,11 @@ pub(super) fn of_master(
         // This node was too far behind to hear of it when it happened. It may know the decision, and so the epoch.
         format!("{new} is the master since epoch {epoch}; before it was {old}")
     } else {
-        return Some((
-            What::MasterFound { master: new.clone() },
-            format!("{old} leads to the master {new}"),
-        ));
+        let sentence = match before.confirmed {
+            true => format!("the master is monitored as {new} from now on, instead of {old}"),
+            false => format!("{old} leads to the master {new}"),
+        };
+        return Some((What::MasterFound { master: new.clone() }, sentence));
     };
     Some((
         What::MasterChanged { old_master: old.clone(), new_master: new.clone(), epoch },

@@ -280,6 +280,15 @@ fn a_master_stays_the_master_when_its_name_moves_to_an_empty_server() {
 
 /// The replica has not noticed that the host of its master is gone.
 #[test]
+fn the_log_does_not_say_that_a_moved_name_leads_to_the_master() {
+    let mut desk = name_at_empty_server("a");
+    desk.pass(3000);
+    let found = desk.notices.iter().find(|notice| matches!(notice.what, What::MasterFound { .. }));
+    let sentence = &found.expect("its address was announced").sentence;
+    assert_eq!(sentence, "the master is monitored as 10.0.0.1:1 from now on, instead of a:1");
+}
+
+#[test]
 fn a_master_that_is_not_found_at_its_former_address_has_restarted() {
     for (followed, is_reused) in
         [("a", false), ("a", true), ("10.0.0.1", false), ("10.0.0.1", true)]
