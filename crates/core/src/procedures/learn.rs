@@ -69,7 +69,7 @@ impl Learning {
 
     /// Begins to search for a master that seems dead, if its name may have been moved. Returns whether that was proposed.
     pub(crate) fn begin_search_for_master(&self, plan: &mut Plan<'_>, seen: SeenDeath) -> bool {
-        self.moved_name.begin(plan, seen)
+        self.moved_name.begin(plan, Some(seen))
     }
 
     /// Handles a virtual address that has moved, and continues a search for the master. Returns whether everything else has to
@@ -86,6 +86,10 @@ impl Learning {
 
 /// An instance that is known by a name was reached at this address. Returns whether that is new, and was proposed.
 pub(crate) fn learn_socket(plan: &mut Plan<'_>, name: &Addr, socket: &Addr) -> bool {
+    if plan.see.record.searched_address().is_some() {
+        // The master's name may be dropped, and with it an instance that it has been joined with.
+        return false;
+    }
     let Some(entry) = plan.see.entry_with_socket(name, socket) else { return false };
     plan.propose(format!("{name} leads to {socket}"), entry, None);
     true

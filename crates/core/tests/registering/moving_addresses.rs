@@ -279,6 +279,62 @@ fn a_master_stays_the_master_when_its_name_moves_to_an_empty_server() {
 }
 
 /// The replica has not noticed that the host of its master is gone.
+/// The other server seems to have the data, so the master does not seem dead. It may be at the address of a replica.
+#[test]
+fn a_master_with_a_linked_replica_stays_the_master_when_its_name_moves_to_a_server_with_data() {
+    let groups: [fn() -> Desk; 3] =
+        [|| group_of_two("a", &[], false), group_of_three, || group_with_listed_names(&["b", "c"])];
+    for (at, group) in groups.into_iter().enumerate() {
+        for (number, is_new_node) in [(4, false), (4, true), (3, false), (3, true)] {
+            let mut desk = group();
+            desk.keys.extend([1, 2, 3, 4].map(|number| (ip(number), 1000)));
+            desk.histories.insert(ip(number), "other");
+            desk.start("a", number, listing(&[]));
+            desk.may_follow = Some(ip(1));
+            if is_new_node {
+                let entry = desk.entry().clone();
+                desk = desk.with_new_node(entry);
+            }
+            desk.pass(3000);
+            let entry = desk.entry();
+            assert_eq!((&entry.master, entry.epoch), (&ip(1), 0), "{at} {number} {is_new_node}");
+        }
+    }
+}
+
+#[test]
+fn a_master_with_its_data_that_is_not_found_at_its_former_address_is_accepted() {
+    let mut desk = name_at_empty_server("a");
+    desk.keys.insert(ip(4), 1000);
+    desk.servers.remove(&ip(1));
+    desk.commanded = Some(Vec::new());
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.2", "a 10.0.0.4"]);
+    assert_eq!(desk.entry().master_run_id.as_deref(), Some(&*desk.run_ids[&ip(4)]));
+}
+
+#[test]
+fn the_instance_that_has_the_masters_name_during_a_search_stays_in_the_group() {
+    let mut desk = group_of_two("10.0.0.1", &[], false);
+    desk.servers
+        .extend([(ip(1), listing(&["10.0.0.2", "10.0.0.3"])), (ip(3), replica_of_name("a"))]);
+    desk.pass(3000);
+    desk.handle(Event::Leadership(Leadership::None));
+    desk.servers.insert(ip(1), listing(&["10.0.0.2"]));
+    desk.stop(&[3]);
+    desk.histories.insert(ip(3), "other");
+    desk.now = desk.now + Duration::from_millis(1);
+    desk.start("a", 3, listing(&[]));
+    for addr in [ip(3), on_host("a")] {
+        desk.handle(Event::Ended { addr });
+    }
+    desk.pass(3000);
+    desk.handle(Event::Leadership(Leadership::Leader(Token(2))));
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "10.0.0.2", "10.0.0.3"]);
+    assert_eq!(desk.entry().master, ip(1));
+}
+
 #[test]
 fn the_log_does_not_say_that_a_moved_name_leads_to_the_master() {
     let mut desk = name_at_empty_server("a");

@@ -25,8 +25,8 @@ fn start_node(host: &Host, dir: &Path) -> Daemon {
     Daemon::try_start(&Launch { host: Some(host), ..Launch::of(&args) }).expect("it starts")
 }
 
-/// Moves the name three times, each time in a new registration. The other server has `keys` keys.
-fn master_stays(keys: usize, is_node_running: bool) {
+/// Moves the name three times, each time in a new registration. The other server has these `options`, and `keys` keys.
+fn master_stays(options: &Options, keys: usize, is_node_running: bool) {
     let Some(network) = Network::start(4) else { return };
     let [here, first, second, third] = [0, 1, 2, 3].map(|at| network.host(at));
     let on = |host| Options::new().on(host).at(PORT);
@@ -41,7 +41,7 @@ fn master_stays(keys: usize, is_node_running: bool) {
         if !is_node_running {
             node.stop();
         }
-        let other = Server::start(ServerKind::Redis, &on(third));
+        let other = Server::start(ServerKind::Redis, &options.clone().on(third).at(PORT));
         other.fill(keys);
         here.let_name_mean("db", third);
         if !is_node_running {
@@ -62,17 +62,25 @@ fn master_stays(keys: usize, is_node_running: bool) {
 
 #[test]
 fn a_master_stays_when_its_name_is_moved_to_an_empty_server() {
-    master_stays(0, true);
+    master_stays(&Options::new(), 0, true);
 }
 
 #[test]
 fn a_master_stays_when_its_name_is_moved_to_a_server_with_other_data() {
-    master_stays(KEYS, true);
+    master_stays(&Options::new(), KEYS, true);
+}
+
+/// With an append-only file, that server looks like the master after a restart that lost nothing.
+#[test]
+fn a_master_stays_when_its_name_is_moved_to_a_durable_server_with_other_data() {
+    for is_node_running in [true, false] {
+        master_stays(&Options::durable(), KEYS, is_node_running);
+    }
 }
 
 #[test]
 fn a_master_stays_when_its_name_is_moved_while_no_node_runs() {
-    master_stays(0, false);
+    master_stays(&Options::new(), 0, false);
 }
 
 /// A new node reads the same process under the name and at the replica's address, as if the master had restarted there.

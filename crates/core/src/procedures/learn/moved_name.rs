@@ -1,5 +1,5 @@
-//! The master seems dead because its name leads to another process, at another address. Usually it has restarted there. But if a
-//! replica still has its link, the name may have been moved, and a failover would leave two masters.
+//! The master's name leads to another process, at another address. Usually it has restarted there. But if a replica still has its
+//! link, the name may have been moved. Both a failover and accepting the other process would then leave two masters.
 //!
 //! Only instances are probed. So the former address joins the group until it has answered: it becomes the master's address if
 //! the recorded process still runs there, and leaves again otherwise. If the name has moved to the address of another instance,
@@ -11,6 +11,7 @@ use crate::addr::Addr;
 use crate::knowledge::See;
 use crate::knowledge::death::SeenDeath;
 use crate::knowledge::identity::is_of_another_host;
+use crate::knowledge::reign::Restarted;
 use crate::limits::INSTANCES_PER_GROUP_MAX;
 use crate::plan::Plan;
 use crate::record::{GroupEntry, Known};
@@ -25,11 +26,12 @@ pub(super) struct MovedName {
 }
 
 impl MovedName {
-    /// Proposes that the former address joins the group, if the master may still run there. Returns whether it did.
-    pub(super) fn begin(&self, plan: &mut Plan<'_>, seen: SeenDeath) -> bool {
+    /// Proposes that the former address joins the group, if the master may still run there. Returns whether it did. `seen` is
+    /// `None` if the other process would be accepted as the master.
+    pub(super) fn begin(&self, plan: &mut Plan<'_>, seen: Option<SeenDeath>) -> bool {
         let Some(former) = self.address_to_try(plan.see) else { return false };
-        // The name may be outdated on this host alone.
-        if plan.count_votes(seen.first_sign).why_no_quorum.is_some() {
+        // The name may be outdated on this host alone. Then no failover follows, and the name can stay.
+        if seen.is_some_and(|seen| plan.count_votes(seen.first_sign).why_no_quorum.is_some()) {
             return false;
         }
         let name = &plan.see.record.master;
@@ -41,10 +43,14 @@ impl MovedName {
         true
     }
 
-    /// Continues a search, which another leader may have begun. Returns whether there is one, or the master was found without.
+    /// Continues a search, which another leader may have begun, or begins one before a restart is accepted. Returns whether
+    /// everything else has to wait.
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
         let (see, name) = (plan.see, &plan.see.record.master);
-        let Some(former) = see.record.searched_address() else { return find_among_members(plan) };
+        let Some(former) = see.record.searched_address() else {
+            let is_accepted = see.reign.restarted() == Some(&Restarted::Kept);
+            return find_among_members(plan) || is_accepted && self.begin(plan, None);
+        };
         let Some((watch, there)) = see.master().zip(see.watches.get(former)) else { return false };
         let since = there.watched_since().max(see.term.since());
         if !plan.read_all(since) {
