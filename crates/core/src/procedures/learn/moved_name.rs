@@ -30,7 +30,7 @@ impl MovedName {
     /// `None` if the other process would be accepted as the master.
     pub(super) fn begin(&self, plan: &mut Plan<'_>, seen: Option<SeenDeath>) -> bool {
         let Some(former) = self.address_to_try(plan.see) else { return false };
-        // The name may be outdated on this host alone. Then no failover follows, and the name can stay.
+        // Without a quorum no failover follows. The name may be outdated on this host alone, so it stays.
         if seen.is_some_and(|seen| plan.count_votes(seen.first_sign).why_no_quorum.is_some()) {
             return false;
         }
