@@ -335,6 +335,28 @@ fn the_instance_that_has_the_masters_name_during_a_search_stays_in_the_group() {
     assert_eq!(desk.entry().master, ip(1));
 }
 
+/// The server `b` restarts as a master at the address of `a`, and is accepted while both names are outdated.
+#[test]
+fn the_masters_name_stays_if_it_was_outdated_and_led_to_another_member() {
+    for (role, is_b_updated) in [(listing(&[]), true), (replica_of_name("c"), false)] {
+        let mut desk = group_with_listed_names(&["b", "c"]);
+        desk.commanded = Some(Vec::new());
+        desk.servers.insert(ip(1), listing(&["10.0.0.3"]));
+        desk.run_ids.insert(ip(1), "b again".to_owned());
+        desk.stop(&[2]);
+        desk.handle(Event::Leadership(Leadership::None));
+        desk.histories.insert(ip(4), "other");
+        desk.start("a", 4, role);
+        if is_b_updated {
+            desk.sockets.insert(on_host("b"), ip(1));
+        }
+        desk.pass(3000);
+        desk.handle(Event::Leadership(Leadership::Leader(Token(2))));
+        desk.pass(3000);
+        assert!(desk.entry().instances.contains_key(&on_host("a")), "{is_b_updated}");
+    }
+}
+
 #[test]
 fn the_log_does_not_say_that_a_moved_name_leads_to_the_master() {
     let mut desk = name_at_empty_server("a");

@@ -48,7 +48,8 @@ impl MovedName {
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
         let (see, name) = (plan.see, &plan.see.record.master);
         let Some(former) = see.record.searched_address() else {
-            let is_accepted = see.reign.restarted() == Some(&Restarted::Kept);
+            let is_accepted =
+                see.reign.restarted() == Some(&Restarted::Kept) && see.facts_as_master().is_some();
             return find_among_members(plan) || is_accepted && self.begin(plan, None);
         };
         let Some((watch, there)) = see.master().zip(see.watches.get(former)) else { return false };
@@ -57,7 +58,12 @@ impl MovedName {
             return true;
         }
         let mut entry = see.record.draft();
-        if other_process(see, watch, since).is_some() && runs_master(see, there, since) {
+        // If that server has a name of its own, the master's name was outdated, and has only now found its server.
+        let has_own_name = see.watches.except(former).any(|(_, other)| other.is_twin_of(there));
+        if other_process(see, watch, since).is_some()
+            && runs_master(see, there, since)
+            && !has_own_name
+        {
             entry.split_moved_name(name, watch.last_address(), former);
             propose_found(plan, entry);
         } else {
