@@ -278,7 +278,6 @@ fn a_master_stays_the_master_when_its_name_moves_to_an_empty_server() {
     }
 }
 
-/// The replica has not noticed that the host of its master is gone.
 /// The other server seems to have the data, so the master does not seem dead. It may be at the address of a replica.
 #[test]
 fn a_master_with_a_linked_replica_stays_the_master_when_its_name_moves_to_a_server_with_data() {
@@ -366,6 +365,7 @@ fn the_log_does_not_say_that_a_moved_name_leads_to_the_master() {
     assert_eq!(sentence, "the master is monitored as 10.0.0.1:1 from now on, instead of a:1");
 }
 
+/// The replica has not noticed that the host of its master is gone.
 #[test]
 fn a_master_that_is_not_found_at_its_former_address_has_restarted() {
     for (followed, is_reused) in
