@@ -43,8 +43,28 @@ impl See<'_> {
         locations.filter(|(here, there)| here != there)
     }
 
-    /// Whether rules let an instance be promoted, or why not.
+    /// Whether rules let an instance be promoted, or why not. While two instances lead to one server and it is unknown which of
+    /// them is outdated, the rules of both apply.
     pub(super) fn judge_rules(&self, addr: &Addr, facts: &Facts) -> Result<(), String> {
+        self.judge_own_rules(addr, facts)?;
+        self.twins_with_rules(addr).try_for_each(|twin| {
+            self.judge_own_rules(twin, facts)
+                .map_err(|why| format!("is the same server as {twin}, which {why}"))
+        })
+    }
+
+    /// The other instances that have a rule or a configuration, and may mean the server at `addr`.
+    fn twins_with_rules(&self, addr: &Addr) -> impl Iterator<Item = &Addr> {
+        let watch = self.watches.get(addr);
+        self.other_addrs().filter(move |other| {
+            *other != addr
+                && (self.given_rule(other).is_some() || self.configured(other).is_some())
+                && self.watches.serving(other).zip(watch).is_some_and(|(a, b)| a.is_twin_of(b))
+                && self.moved_to(other).is_none()
+        })
+    }
+
+    fn judge_own_rules(&self, addr: &Addr, facts: &Facts) -> Result<(), String> {
         if self.rule_on(addr) == Some(Rule::Never) {
             let Some(given) = self.given_rule(addr) else {
                 return Err("is not to be promoted, by a rule of the configuration".to_owned());

@@ -1,5 +1,7 @@
 //! Two names that the operator has listed lead to one replica. Either may be outdated, so they stay two instances for minutes.
 
+use failover_core::record::{GivenRule, Rule};
+
 use super::desk::*;
 use super::hosts::*;
 
@@ -12,6 +14,12 @@ impl Desk {
         self.pass(3000);
         assert_eq!(self.hosts(), ["a 10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
         self
+    }
+
+    fn forbid_promotion(&mut self, name: &str) {
+        let rule = Some(GivenRule { rule: Rule::Never, expires_at: None });
+        let answer = self.ask(Request::Rule { group: group(), addr: on_host(name), rule });
+        assert_eq!(answer, Answer::Done);
     }
 
     /// The new master in the plan for a request, or why that is refused.
@@ -51,13 +59,43 @@ fn a_request_for_a_name_that_was_moved_to_another_replica_is_refused() {
     }
 }
 
-/// Here the name that came last is the right one, and the other is outdated.
-#[test]
-fn a_replica_that_restarted_at_the_address_of_a_dead_one_can_be_promoted_under_its_name() {
+/// The name `b`, which came last, is the right one, and `c` is outdated. No node can know that.
+fn b_at_the_address_of_c() -> Desk {
     let mut desk = group_with_listed_names(&["b", "c"]);
     desk.stop(&[2, 3]);
     desk.start("c", 3, replica_of_name("a"));
     desk.pass(3000);
-    let mut desk = desk.point_name_at("b", 3);
-    assert_eq!(desk.successor(failover(Some("b"))), Ok(on_host("b")));
+    desk.point_name_at("b", 3)
+}
+
+#[test]
+fn a_replica_that_restarted_at_the_address_of_a_dead_one_can_be_promoted_under_its_name() {
+    assert_eq!(b_at_the_address_of_c().successor(failover(Some("b"))), Ok(on_host("b")));
+}
+
+#[test]
+fn a_replica_with_the_rule_never_is_not_promoted_under_its_other_name() {
+    for (forbidden, other) in [("b", "c"), ("c", "b")] {
+        let mut desk = b_at_the_address_of_c();
+        desk.forbid_promotion(forbidden);
+        let why = desk.successor(failover(None)).expect_err("there is no other replica");
+        let refusal = format!("{other}:1 is the same server as {forbidden}:1, which is not to be");
+        assert!(why.contains(&refusal), "{why}");
+    }
+}
+
+#[test]
+fn the_rule_of_an_outdated_name_ends_when_that_name_leads_nowhere() {
+    let mut desk = b_at_the_address_of_c();
+    desk.forbid_promotion("c");
+    desk.sockets.remove(&on_host("c"));
+    desk.pass(3000);
+    assert_eq!(desk.successor(failover(None)), Ok(on_host("b")));
+}
+
+#[test]
+fn the_rule_of_a_moved_name_does_not_apply_to_the_replica_that_it_was_moved_to() {
+    let mut desk = group_with_listed_names(&["b", "c"]).point_name_at("b", 3);
+    desk.forbid_promotion("b");
+    assert_eq!(desk.successor(failover(None)), Ok(on_host("c")));
 }
