@@ -24,7 +24,8 @@ impl Partners {
         let addrs = facts.follows().map_or(facts.replicas(), std::slice::from_ref);
         if first_if_all_unknown(entry, addrs).is_some() {
             addrs.clone_into(&mut self.addrs);
-        } else if !self.is_same_server(facts) {
+        } else if self.unknown(entry, facts).is_none() {
+            // A member may leave that address again, and the record keeps no trace of it.
             self.addrs.clear();
         }
         (self.run_id, self.history) = (facts.run_id.clone(), facts.replication_id.clone());

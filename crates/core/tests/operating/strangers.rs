@@ -107,6 +107,21 @@ fn an_old_master_is_demoted_when_its_unknown_replica_turns_out_to_be_a_member() 
     assert_eq!(desk.servers[&1].follows, Some(2), "{}", why(&desk));
 }
 
+/// A replica that is known by its name leaves no trace in the record when it restarts at yet another address.
+#[test]
+fn an_old_master_is_demoted_although_its_replica_was_a_member_only_for_a_while() {
+    let mut desk = beside_a_master_that_had_a_replica();
+    desk.pause(None);
+    desk.commit(|entry| {
+        entry.instances.entry(addr(3)).or_default().aliases.insert(addr(OUTSIDE));
+    });
+    desk.pass(3_000);
+    desk.commit(|entry| entry.instances.entry(addr(3)).or_default().aliases.clear());
+    desk.resume();
+    desk.pass(3_000);
+    assert_eq!(desk.servers[&1].follows, Some(2), "{}", why(&desk));
+}
+
 #[test]
 fn a_master_that_had_restarted_with_an_unknown_name_in_its_file_is_demoted_after_its_failover() {
     let mut desk = Desk::new();
