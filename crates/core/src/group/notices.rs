@@ -57,7 +57,7 @@ pub(super) fn of_commit(
     before: &GroupEntry,
     history: Option<&HistoryEntry>,
 ) -> Vec<NoticeText> {
-    let mut notices = of_instances(&see.record, before);
+    let mut notices = of_instances(see, before);
     if let Some(saga) = &see.record.saga {
         notices.extend(of_abandoned(before, saga));
         // The old master can get its role back under an epoch of its own.
@@ -72,7 +72,8 @@ pub(super) fn of_commit(
 }
 
 /// Instances that joined the group. An address at which the master is only searched for is not one of them.
-fn of_instances(entry: &GroupEntry, before: &GroupEntry) -> Vec<NoticeText> {
+fn of_instances(see: &See<'_>, before: &GroupEntry) -> Vec<NoticeText> {
+    let entry = &see.record;
     let warning = |addr: &Addr, sentence| (What::Warned { addr: Some(addr.clone()) }, sentence);
     let mut notices = Vec::new();
     for addr in entry.instances.keys().filter(|addr| !before.instances.contains_key(addr)) {
@@ -88,10 +89,17 @@ fn of_instances(entry: &GroupEntry, before: &GroupEntry) -> Vec<NoticeText> {
         });
     }
     if let Some(addr) = before.searched_address().filter(|addr| entry.instance_of(addr).is_none()) {
-        let sentence = format!(
-            "the master was not found at its former address {addr}, which is no longer monitored; if that host is only cut \
-             off, stop the server there, or it stays a second master"
-        );
+        let named =
+            see.others().find(|(name, watch)| name.is_name() && watch.socket() == Some(addr));
+        let sentence = match named {
+            Some((name, _)) => {
+                format!("the server at the master's former address {addr} is monitored as {name}")
+            }
+            None => format!(
+                "the master was not found at its former address {addr}, which is no longer monitored; if that host is only \
+                 cut off, stop the server there, or it stays a second master"
+            ),
+        };
         notices.push(warning(addr, sentence));
     }
     notices

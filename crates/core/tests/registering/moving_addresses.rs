@@ -353,6 +353,9 @@ fn the_masters_name_stays_if_it_was_outdated_and_led_to_another_member() {
         desk.handle(Event::Leadership(Leadership::Leader(Token(2))));
         desk.pass(3000);
         assert!(desk.entry().instances.contains_key(&on_host("a")), "{is_b_updated}");
+        let says = |words| desk.notices.iter().any(|notice| notice.sentence.contains(words));
+        assert_eq!(says("former address 10.0.0.1:1 is monitored as b:1"), is_b_updated);
+        assert!(!says("was not found"), "{is_b_updated}");
     }
 }
 
