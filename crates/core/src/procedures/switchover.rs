@@ -116,8 +116,10 @@ struct SwitchoverState {
     since: Time,
     /// When the pause must be over.
     deadline: Time,
-    /// The end of the wait for a role that cannot be read.
+    /// The end of the wait for a role that cannot be read, or of the attempts to restore the old master.
     gives_up_at: Time,
+    /// These attempts have begun.
+    is_undoing: bool,
     /// Nothing is sent before this moment, after something did not work.
     retry_at: Time,
     /// The number of consecutive failed commands to put the old master back into service.
@@ -164,6 +166,13 @@ impl SwitchoverState {
     /// Keeps this state valid when the undoing takes a new epoch.
     fn continue_under(&mut self, epoch: u64) {
         self.epoch = epoch;
+    }
+
+    /// No server accepts writes, so the undoing gets its full time, however long the steps before have taken.
+    fn note_undoing(&mut self, see: &See<'_>) {
+        if !std::mem::replace(&mut self.is_undoing, true) {
+            self.gives_up_at = self.gives_up_at.max(see.now + see.policy.failover_timeout);
+        }
     }
 
     /// Writes are paused and the candidate is waited for; nothing else was changed.

@@ -334,12 +334,17 @@ impl Desk {
     }
 
     /// Asserts that the old master is the only master, and accepts writes.
-    pub(crate) fn assert_undone(&mut self) {
+    pub(crate) fn assert_restored(&self) {
         let view = self.view();
         assert_eq!((view.master, view.status), (addr(MASTER), StatusView::Active));
         assert_eq!(self.newest().outcome, Outcome::Undone, "{:#?}", self.newest());
         assert_eq!(self.servers[&MASTER].of, None);
         assert_ne!(self.servers[&REPLICA].of, None);
+    }
+
+    /// The old master is restored, and its clients did not have to wait until the pause expired.
+    pub(crate) fn assert_undone(&mut self) {
+        self.assert_restored();
         let paused = self.told.iter().rposition(|told| *told == ("pause", MASTER));
         let unpaused = self.told.iter().rposition(|told| *told == ("unpause", MASTER));
         assert!(unpaused >= paused, "{:?}", self.told);

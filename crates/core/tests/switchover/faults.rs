@@ -209,6 +209,41 @@ fn an_old_master_that_refuses_to_be_restored_is_retried_with_backoff_until_the_g
     assert_eq!(desk.told, []);
 }
 
+/// A node that is alone still leads when its virtual machine continues.
+#[test]
+fn the_old_master_is_restored_although_this_node_has_stalled_for_minutes() {
+    // It stalls before the promotion, or while the switchover is undone.
+    for promotion in [Manner::Keep, Manner::Refuse] {
+        let mut desk = Desk::new();
+        desk.manners.insert(("promote", REPLICA), promotion);
+        desk.manners.insert(("promote", MASTER), Manner::Keep);
+        desk.switch_over(None, false);
+        desk.pass(100);
+        assert_eq!(desk.servers[&MASTER].of, Some(REPLICA));
+        desk.now = desk.now + Duration::from_secs(120);
+        desk.manners.clear();
+        desk.pass(2_000);
+        desk.assert_restored();
+    }
+}
+
+#[test]
+fn the_old_master_is_restored_although_the_decision_to_undo_is_committed_minutes_later() {
+    let mut desk = Desk::new();
+    desk.manners.insert(("promote", REPLICA), Manner::Refuse);
+    desk.loses = Some(Phase::Undoing);
+    desk.switch_over(None, false);
+    // Every attempt to commit fails for two minutes.
+    for _ in 0..12_000 {
+        desk.loses = Some(Phase::Undoing);
+        desk.pass(10);
+    }
+    assert_eq!(desk.servers[&MASTER].of, Some(REPLICA));
+    desk.loses = None;
+    desk.pass(5_000);
+    desk.assert_restored();
+}
+
 #[test]
 fn a_candidate_that_lost_its_data_is_not_promoted() {
     let mut desk = Desk::new();

@@ -40,8 +40,9 @@ impl SwitchoverState {
     }
 
     /// Makes the old master a master again, whatever its role: a demotion may still be in flight.
-    pub(super) fn undo(&self, plan: &mut Plan<'_>) {
+    pub(super) fn undo(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
+        self.note_undoing(see);
         let old = &see.record.master;
         // A loading server accepts no commands, and is awaited: it may be the old master with all its data.
         let loads = see.master().is_some_and(|watch| watch.how() == How::Loading);
@@ -51,7 +52,7 @@ impl SwitchoverState {
             if self.ensure_released(plan) {
                 self.close(plan, describe_loss(see).map_or(End::Undone, End::Failed));
             }
-        } else if see.now >= self.retry_at.max(self.deadline + see.policy.failover_timeout) {
+        } else if see.now >= self.retry_at.max(self.gives_up_at) {
             let end = if is_old_master_gone(see) { End::Failed } else { End::Halted };
             self.close(plan, end(format!("{old} could not be made a master again")));
         } else if see.now >= self.retry_at && !loads {
