@@ -14,6 +14,7 @@ use crate::view::State;
 
 mod drawbacks;
 mod judge;
+mod link;
 
 pub(crate) use drawbacks::{Drawback, describe_drawbacks, drawbacks, less_memory};
 pub(crate) use judge::{IN_CLUSTER_MODE, IS_FLUSHED, judge, judge_adoption};
@@ -62,7 +63,7 @@ pub(crate) struct Election {
     pub(crate) ranking: Vec<RankedCandidate>,
     /// The instance to promote.
     pub(crate) chosen: Option<Addr>,
-    /// Why it is not the first of the ranking, or is a poor master.
+    /// Why it is not the first of the ranking, is a poor master, or may be old.
     pub(crate) note: Option<String>,
     /// How many bytes of possible writes the chosen one lacks, by the last known offset of the master.
     pub(crate) behind_bytes: Option<u64>,
@@ -191,12 +192,13 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
     }
 }
 
-/// What is remarkable about the choice: it is not the first of the ranking, or would be a poor master.
+/// What is remarkable about the choice: it is not the first of the ranking, would be a poor master, or may be old.
 fn remark(contest: &Contest<'_>, chosen: &Eligible<'_>, first: &Eligible<'_>) -> Option<String> {
     let lead = (chosen.addr != first.addr).then(|| chosen.describe_lead(first));
     let poor = describe_drawbacks(contest, chosen.addr, chosen.facts);
     let poor = poor.map(|poor| format!("{poor}, but no better replica is as advanced"));
-    list(lead.into_iter().chain(poor), "; ")
+    let unseen = link::describe_unseen_death(contest, chosen.addr, chosen.facts);
+    list(lead.into_iter().chain(poor).chain(unseen), "; ")
 }
 
 #[cfg(test)]

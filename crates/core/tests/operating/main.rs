@@ -21,3 +21,4 @@ mod stuck;
 mod swapped;
 #[path = "../common/timers.rs"]
 mod timers;
+mod unseen_death;

@@ -3,6 +3,7 @@
 //! All tests are one program, because the rig, `common`, takes most of the build time. Each file
 //! covers one topic. The tests run in parallel, because they mostly wait.
 
+mod absent_nodes;
 mod access;
 mod backups;
 mod balancer;

@@ -9,9 +9,6 @@ use crate::incident::*;
 /// How often a procedure is interrupted at each step, for each kind of servers.
 const RUNS_PER_STEP: u64 = INSTALLATIONS * 6;
 
-/// A procedure has ended when nothing changes for this long.
-const QUIET: Duration = Duration::from_secs(20);
-
 /// The faults that begin an interruption, and those that end it.
 type Interruption = (Vec<Fault>, Vec<Fault>);
 
@@ -44,21 +41,9 @@ fn of_leader(leader: usize, server: usize) -> Vec<Interruption> {
     ]
 }
 
-/// Runs until the record, a role or a link changes. Returns whether one did.
-fn take_step(run: &mut Incident) -> bool {
-    let state = |world: &World| {
-        let servers = [0, 1, 2].map(|at| world.server(at));
-        (world.trace().len(), servers.map(|it| (it.role(), it.is_syncing(), it.is_link_up())))
-    };
-    let before = state(run);
-    run.run_until(QUIET, |world| state(world) != before)
-}
-
 /// Interrupts what goes on after this many more steps.
 fn interrupt_after(run: &mut Incident, steps: u64, rng: &mut Rng) {
-    for _ in 0..steps {
-        take_step(run);
-    }
+    run.take_steps(steps);
     let (leader, server) = (run.leader().unwrap_or(0), rng.usize(..SERVERS));
     let both = [of_leader(leader, server), of_server(server)].map(|all| rng.choice(all));
     let pauses = rng.u8(..8) == 0;
@@ -81,12 +66,7 @@ fn interrupt_after(run: &mut Incident, steps: u64, rng: &mut Rng) {
 
 fn interrupt_every_step(begin: fn(&mut Incident)) {
     let runs = Servers::ALL.map(|servers| {
-        let mut moments = 0;
-        assert_all(&[play_once(servers, 0, |run| {
-            begin(run);
-            moments = (1..100).find(|_| !take_step(run)).expect("the procedure ends");
-        })]);
-        assert!(moments > 2, "the procedure does not begin with {servers:?}");
+        let moments = count_steps(servers, begin);
         let seeds: Vec<u64> = (0..rounds() * moments * RUNS_PER_STEP).collect();
         on_all_cores(&seeds, |seed| {
             play_once(servers, *seed, |run| {

@@ -26,6 +26,9 @@ pub(crate) const INSTALLATIONS: u64 = 8;
 /// The longest wait for something that has to happen.
 const PATIENCE: Duration = Duration::from_secs(90);
 
+/// A procedure has ended when nothing changes for this long.
+const QUIET: Duration = Duration::from_secs(20);
+
 /// Far more than clients write during an incident.
 const MANY_KEYS: usize = 1_200;
 
@@ -118,6 +121,17 @@ pub(crate) fn play_once(
     Err(file)
 }
 
+/// How many steps the procedure has that `begin` starts. Its end counts as one.
+pub(crate) fn count_steps(servers: Servers, begin: fn(&mut Incident)) -> u64 {
+    let mut steps = 0;
+    assert_all(&[play_once(servers, 0, |run| {
+        begin(run);
+        steps = (1..100).find(|_| !run.take_step()).expect("the procedure ends");
+    })]);
+    assert!(steps > 2, "the procedure does not begin with {servers:?}");
+    steps
+}
+
 fn nodes(seed: u64) -> usize {
     if seed & 1 == 0 { 1 } else { 3 }
 }
@@ -181,6 +195,22 @@ impl Incident {
         let happened = self.run_until(PATIENCE, fact);
         assert_eq!(self.violation(), None);
         assert!(happened, "waited for {what}: {:?}", self.view().map(|view| view.diagnosis));
+    }
+
+    /// Runs until the record, a role or a link changes. Returns whether one did.
+    fn take_step(&mut self) -> bool {
+        let state = |world: &World| {
+            let servers = [0, 1, 2].map(|at| world.server(at));
+            (world.trace().len(), servers.map(|it| (it.role(), it.is_syncing(), it.is_link_up())))
+        };
+        let before = state(self);
+        self.run_until(QUIET, |world| state(world) != before)
+    }
+
+    pub(crate) fn take_steps(&mut self, steps: u64) {
+        for _ in 0..steps {
+            self.take_step();
+        }
     }
 
     /// Waits until clients have written much. Returns the test whether a server has these data.

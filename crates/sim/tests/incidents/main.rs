@@ -3,6 +3,7 @@
 //!
 //! `ROUNDS=20` repeats each case with more seeds.
 
+mod absent;
 mod by_hand;
 mod bystanders;
 mod every_step;

@@ -1,7 +1,8 @@
 //! Whether one instance can be promoted, or why not.
 
+use super::link::judge_link;
 use crate::addr::Addr;
-use crate::instance::{Facts, Link, Role};
+use crate::instance::Facts;
 use crate::knowledge::amounts::{EMPTY_SHARE, KEYS_MIN, is_copy, is_less, is_negligible};
 use crate::knowledge::contest::Contest;
 use crate::knowledge::identity::same_process;
@@ -20,7 +21,8 @@ pub(crate) const IN_CLUSTER_MODE: &str =
 pub(crate) const IS_FLUSHED: &str =
     "is empty: it has deleted its data for a full copy, and did not load that";
 
-const IS_SYNCING: &str = "is in the middle of a full synchronisation: its data is old or partial";
+pub(super) const IS_SYNCING: &str =
+    "is in the middle of a full synchronisation: its data is old or partial";
 
 /// Whether one instance can be promoted, or why not.
 pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> {
@@ -291,33 +293,6 @@ fn judge_history(contest: &Contest<'_>, facts: &Facts) -> Result<(), String> {
     Err(format!("{what} another replication history ({own}…) than the group ({newest}…)"))
 }
 
-fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
-    let Role::Replica { link, .. } = &facts.role else { return Ok(()) };
-    let (what, secs) = match *link {
-        Link::Up { .. } => return Ok(()),
-        Link::Syncing => return Err(IS_SYNCING.into()),
-        Link::Down { since_secs: Some(secs) } => ("lost its link", secs),
-        Link::Down { since_secs: None } => match replaced_at(contest, addr, facts) {
-            Some(at) => {
-                ("has had no link since it was replaced", facts.asked_at.since(at).as_secs())
-            }
-            None => {
-                return Err("has not completed a synchronisation since it became a replica".into());
-            }
-        },
-    };
-    // Both ages are taken at the time of the reading, or the verdict would change while that gets older.
-    if secs > (facts.asked_at.since(contest.dead_since) + contest.policy.max_link_down).as_secs() {
-        let dead = contest.now.since(contest.dead_since);
-        let why = match contest.dead_since < contest.now {
-            true => format!("long before the master died ({} s ago)", dead.as_secs()),
-            false => "so its data is too old".to_owned(),
-        };
-        return Err(format!("{what} {secs} s ago, {why}"));
-    }
-    Ok(())
-}
-
 /// A replica that may have failed to load a full copy needs a key count from afterwards, if it gives any.
 fn judge_failed_load(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
     if !facts.may_have_failed_to_load()
@@ -335,15 +310,6 @@ fn judge_failed_load(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Resul
         }
         Some(_) | None => Ok(()),
     }
-}
-
-/// When the recorded master took over from this process. Until its first link, a demoted master reports the same as a server
-/// that restarted with an old dump, but its data are as new as those of a replica that lost its link at that time.
-fn replaced_at(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Option<Time> {
-    let was_master_at = contest.watches.get(addr)?.was_master_at(facts)?;
-    let id = facts.replication_id.as_ref()?;
-    let is_predecessor = contest.record.lineage.iter().take(2).any(|recent| recent == id);
-    is_predecessor.then(|| was_master_at.min(contest.reign.since()))
 }
 
 /// The first digits of an id, enough for people to compare.
