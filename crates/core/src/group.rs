@@ -15,8 +15,8 @@
 //! 3. `Failover::consider` waits until a quorum of the nodes sees it dead too, and the replicas have lost their links.
 //! 4. `Failover::elect_and_vet` chooses the most advanced replica (`elect`) and asks the hooks. `Failover::vetted` receives
 //!    their answer, and proposes the failover under a new epoch.
-//! 5. [`Group::committed`] receives the decision, and `Lead::continue_saga` finds it in the record. `Failover::promote` counts
-//!    the votes again, and commands the promotion; if the master is back, it undoes the decision.
+//! 5. [`Group::committed`] receives the decision, and `Lead::continue_saga` finds it in the record. `Failover::promote` checks
+//!    the votes and the replicas again, and commands the promotion; if the master is back, it undoes the decision.
 //! 6. [`Group::commanded`] receives the result. `Plan::propose_new_master` proposes it; when that is committed, clients and
 //!    hooks are notified.
 //! 7. `Repoint::look` points the other replicas at the new master, and closes the saga.
@@ -243,11 +243,11 @@ impl Lead {
     fn continue_saga(&mut self, plan: &mut Plan<'_>, saga: &Saga) -> Option<String> {
         match (saga.history.kind, saga.phase) {
             (Kind::Failover | Kind::ManualFailover, Phase::Decided) => {
-                self.turn_to(plan, Owner::Failover);
+                self.stop_all_but(plan, Owner::Failover);
                 self.failover.promote(plan, saga);
             }
             (Kind::Failover | Kind::ManualFailover | Kind::Switchover, Phase::Promoted) => {
-                self.turn_to(plan, Owner::Repoint);
+                self.stop_all_but(plan, Owner::Repoint);
                 if saga.history.kind == Kind::Switchover {
                     // The writes on the old master are still paused.
                     self.switchover.look(plan, saga);
@@ -261,7 +261,7 @@ impl Lead {
             }
             // Adoptions and events of replicas are complete when they are decided, so they have no saga.
             (Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent, _) => {
-                self.turn_to(plan, Owner::Repair);
+                self.stop_all_but(plan, Owner::Repair);
                 self.repair.look(plan, &saga.target);
             }
         }
@@ -272,7 +272,7 @@ impl Lead {
     /// Begins a change, if one is needed.
     fn begin(&mut self, plan: &mut Plan<'_>) -> Option<String> {
         let see = plan.see;
-        self.turn_to(plan, Owner::Failover);
+        self.stop_all_but(plan, Owner::Failover);
         if !see.record.confirmed {
             // So far only an address is known.
             register(plan);
@@ -321,7 +321,7 @@ impl Lead {
             && plan.see.reached_by(&plan.see.record.master).is_some()
         {
             self.repair.consider(plan);
-            return Repair::consider_unreached_master(plan).or(because);
+            return Repair::adopt_for_unreached_master(plan).or(because);
         }
         because
     }
@@ -341,7 +341,7 @@ impl Lead {
             plan.ask_voters(since);
         }
         plan.seek_lost_data_through_voters();
-        if let Some(why) = self.repair.consider_master(plan) {
+        if let Some(why) = self.repair.consider_deposed_master(plan) {
             self.replicas.look(plan);
             return (!plan.is_proposing()).then_some(why);
         }

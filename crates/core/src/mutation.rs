@@ -17,7 +17,7 @@ named_enum! {
         ReplicasUnheard = "replicas-unheard",
         /// Silence counts after a tenth of the time that it has to last.
         Hasty = "hasty",
-        /// Silence counts even while this node was paused.
+        /// Silence counts even while this node stalled.
         StallsCount = "stalls-count",
         /// The replica that is behind is taken.
         OffsetsTurned = "offsets-turned",

@@ -38,7 +38,7 @@ pub(crate) struct Orders {
     view_changed: bool,
     /// When the last decision must be evaluated again, regardless of events.
     alarm: Option<Time>,
-    /// Until when nothing at all is proposed or commanded, and why: a proposal was not committed, or a command not sent.
+    /// Until when `Lead::act` does nothing, and why: a proposal was not committed, or a command not sent.
     blocked: Option<(Time, String)>,
     /// The proposal that is with the broker.
     pub(crate) proposal: OpenProposal,

@@ -345,7 +345,7 @@ impl Schedule {
         }
     }
 
-    /// This node was paused. That time does not count as silence of the instance.
+    /// This node stalled. That time does not count as silence of the instance.
     pub(crate) fn exclude_stall(&mut self, now: Time, stalled: Duration) {
         for (_, sent_at) in &mut self.unanswered {
             *sent_at = (*sent_at + stalled).min(now);

@@ -382,7 +382,7 @@ impl Watch {
         changed || lost
     }
 
-    /// This node was paused for `stalled`. Silence during that time proves nothing, and an earlier failure may be over: a failing
+    /// This node has stalled for that long. Silence during that time proves nothing, and an earlier failure may be over: a failing
     /// instance is probed again, and is not down until it has had the time to answer.
     pub fn discard(&mut self, stalled: Duration, now: Time, policy: &Policy) {
         self.absence.note_stall(now);

@@ -40,7 +40,7 @@ impl Group {
         self.knowledge.note_entry(ctx.now, &before);
         if history.is_some_and(|ended| ended.promoted_other_than(&entry.master)) {
             // This node never had that master in its record, and what it knows of the present one is from before.
-            self.knowledge.reign.restore(ctx.now);
+            self.knowledge.reign.note_missed_changes(ctx.now);
             self.knowledge.members.forget_followers();
         }
         if history.is_some_and(HistoryEntry::is_loss) {
@@ -125,7 +125,7 @@ impl Group {
     pub fn restored(&mut self, ctx: &Context<'_>, entry: Arc<GroupEntry>, revision: Revision) {
         let before = self.knowledge.record.replace(ctx, Arc::clone(&entry), revision);
         self.orders.steps.clear();
-        self.knowledge.reign.restore(ctx.now);
+        self.knowledge.reign.note_missed_changes(ctx.now);
         self.knowledge.note_entry(ctx.now, &before);
         if entry.epoch != before.epoch {
             // The same master may have been replaced and promoted again, so its earlier replicas may have missed a failover.
@@ -149,7 +149,8 @@ impl Group {
         self.standing_changed(ctx);
     }
 
-    /// The membership changed. Operations in progress continue.
+    /// Evaluates the group again after a change outside its servers, such as new voters or settings. Operations in progress
+    /// continue.
     pub fn standing_changed(&mut self, ctx: &Context<'_>) {
         self.knowledge.term.keep_only(ctx.voters);
         self.orders.voters.keep_only(ctx.voters);

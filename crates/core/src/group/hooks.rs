@@ -42,7 +42,7 @@ impl Group {
     /// Commits the completed deliveries when that delays nothing. Otherwise the next decision includes them.
     pub(super) fn record_deliveries(&mut self, ctx: &Context<'_>) {
         if !self.deliveries.is_empty()
-            && (self.lead.is_idle(&self.orders) || self.lead.failover.is_stuck())
+            && (self.lead.has_nothing_in_flight(&self.orders) || self.lead.failover.is_stuck())
             && self.entry().saga.is_none()
             && self.orders.blocked().is_none()
             && !self.lead.request.is_open()

@@ -24,14 +24,14 @@ impl Lead {
             Owner::Renewal => self.repair.renewal_ended(plan, addr, result),
             Owner::Switchover(_) => self.switchover.command_ended(plan, sent, &result),
             Owner::Fence(set) => {
-                let is_idle = self.is_idle(plan) && see.record.saga.is_none();
+                let is_idle = self.has_nothing_in_flight(plan) && see.record.saga.is_none();
                 self.fencing.command_ended(plan, addr, set, result, is_idle);
             }
         }
     }
 
-    /// Stops the two procedures that must not run beside this one.
-    pub(super) fn turn_to(&mut self, orders: &mut Orders, next: Owner) {
+    /// Of the three procedures of which only one runs at a time, stops the other two.
+    pub(super) fn stop_all_but(&mut self, orders: &mut Orders, next: Owner) {
         if next != Owner::Failover {
             self.failover.stop(orders);
         }
@@ -51,7 +51,7 @@ impl Lead {
     }
 
     /// Whether no proposal is awaited, and none of the procedures that run one at a time has begun.
-    pub(super) fn is_idle(&self, orders: &Orders) -> bool {
+    pub(super) fn has_nothing_in_flight(&self, orders: &Orders) -> bool {
         !orders.is_proposing()
             && self.failover.is_idle()
             && self.repoint.is_idle()
@@ -93,7 +93,7 @@ impl Group {
         self.react(ctx);
     }
 
-    /// This node was paused. Silence during that time proves nothing.
+    /// This node stalled. Silence during that time proves nothing.
     pub fn discard(&mut self, now: Time, stalled: Duration) {
         for (_, watch) in self.knowledge.watches.iter_mut() {
             watch.discard(stalled, now, &self.knowledge.policy);
@@ -116,7 +116,7 @@ impl Group {
 
     /// Whether no operation is in progress, on this node or in the record.
     pub(crate) fn is_idle(&self) -> bool {
-        self.lead.is_idle(&self.orders) && self.entry().saga.is_none()
+        self.lead.has_nothing_in_flight(&self.orders) && self.entry().saga.is_none()
     }
 
     /// The actions that were asked for since the last call.

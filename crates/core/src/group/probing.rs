@@ -201,7 +201,7 @@ impl Group {
     /// Whether an unchanged answer needs no decision, because one was made recently. Shortly after an event, a decision may
     /// be waiting for the same facts with a newer timestamp. It never waits for another refusal.
     fn is_old_news(&self, now: Time, refused: bool) -> bool {
-        let is_idle = self.lead.is_idle(&self.orders);
+        let is_idle = self.lead.has_nothing_in_flight(&self.orders);
         // Only the time for which the link has been up shows that a copy has ended.
         let stands = is_idle
             && now.since(self.probing.news_at) >= OLD_NEWS_PERIOD

@@ -4,8 +4,8 @@
 //! 2. Do enough voters see the same? `Plan::count_votes` counts them, and asks those that did not say so yet.
 //! 3. Do the replicas know better? `corroborate` judges what they say of their links.
 //!
-//! A failover is decided after all three (`failover/doubt.rs`). Right before the promotion is sent the first two are asked
-//! again (`failover/confirm.rs`), as they are when a master falls silent in the middle of a switchover.
+//! A failover is decided after all three (`failover/doubt.rs`). They are asked again right before the promotion is sent
+//! (`failover/confirm.rs`). The first two are also asked when a master falls silent in the middle of a switchover.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ impl See<'_> {
     }
 
     /// Whether the silence of the master may be only on the way to this node, so that its replicas know better.
-    pub(crate) fn may_serve_others(&self, death: Death) -> bool {
+    pub(crate) fn may_be_only_cut_off(&self, death: Death) -> bool {
         match death {
             Death::Unreachable => true,
             Death::Hung => {
@@ -103,13 +103,13 @@ impl See<'_> {
     pub(crate) fn is_death_disputed(&self) -> bool {
         let master = &self.record.master;
         let feeds_replica = |seen: SeenDeath| {
-            self.may_serve_others(seen.death) && self.replica_with_news(seen.down).is_some()
+            self.may_be_only_cut_off(seen.death) && self.replica_with_news(seen.down).is_some()
         };
         self.watches.is_down(master)
             && (self.is_up(master) || self.sees_dead().is_some_and(feeds_replica))
     }
 
-    /// Whether the state of the master is unknown until its next answer, because this node was paused.
+    /// Whether the state of the master is unknown until its next answer, because this node stalled.
     pub(crate) fn master_needs_new_answer(&self) -> bool {
         self.master().is_some_and(Watch::needs_new_answer)
     }

@@ -96,7 +96,7 @@ impl Reign {
     }
 
     /// This node has missed changes of the record, so earlier readings may be about a different master.
-    pub(crate) fn restore(&mut self, now: Time) {
+    pub(crate) fn note_missed_changes(&mut self, now: Time) {
         self.since = now;
     }
 

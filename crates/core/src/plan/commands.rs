@@ -75,9 +75,9 @@ pub(crate) struct Commands {
 }
 
 impl Commands {
-    /// When the pending command of a matching owner was sent.
-    pub(crate) fn sent_at(&self, waits: impl Fn(Owner) -> bool) -> Option<Time> {
-        self.awaited.values().find(|sent| waits(sent.owner)).map(|sent| sent.at)
+    /// Whether a matching owner waits for the result of a command.
+    pub(crate) fn is_pending(&self, waits: impl Fn(Owner) -> bool) -> bool {
+        self.awaited.values().any(|sent| waits(sent.owner))
     }
 
     /// Removes and returns a command whose result has come.
@@ -98,7 +98,7 @@ impl Commands {
 }
 
 impl Plan<'_> {
-    /// Sends a command. The owner receives the result; of two commands to one instance, only that of the newer.
+    /// Sends a command. The owner receives the result; of its two commands to one instance, only that of the newer.
     pub(crate) fn command(&mut self, addr: &Addr, command: Command, owner: Owner) {
         let (id, see) = (self.command_untracked(addr, command), self.see);
         self.commands.awaited.retain(|_, older| older.owner != owner || older.to != *addr);
@@ -140,20 +140,14 @@ impl Plan<'_> {
     pub(crate) fn take_overdue(&mut self, waits: impl Fn(Owner) -> bool) -> Option<Sent> {
         let (id, sent) = self.commands.awaited.iter().find(|(_, sent)| waits(sent.owner))?;
         let (id, due) = (*id, sent.at + self.see.policy.result_timeout());
-        if self.see.now < due {
-            self.wake_at(due);
-            return None;
-        }
-        self.commands.take(id)
+        if self.waits_until(due) { None } else { self.commands.take(id) }
     }
 
     /// Whether another node may still tell an instance to follow; waits for the end of that. Only the commands that this node
     /// sends itself arrive in order.
     pub(crate) fn awaits_relayed_follow(&mut self, addr: &Addr) -> bool {
         let due = self.commands.relayed_follows.get(addr).map(|(_, due)| *due);
-        let Some(due) = due.filter(|due| self.see.now < *due) else { return false };
-        self.wake_at(due);
-        true
+        due.is_some_and(|due| self.waits_until(due))
     }
 
     /// This node did not send a command, and either will not lead any more in a moment or can send it again.

@@ -114,10 +114,10 @@ impl Failover {
 
     /// Whether it is on hold, or waits for nodes or replicas that see the master alive. Both may last long.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.is_doubting() && (self.hold.until().is_some() || self.dissent.is_some())
+        self.is_doubting() && (self.hold.is_active() || self.dissent.is_some())
     }
 
-    /// This node was paused: that time does not count.
+    /// This node stalled: that time does not count.
     pub(crate) fn exclude_stall(&mut self, now: Time, stalled: Duration) {
         match &mut self.stage {
             Stage::Idle | Stage::Doubting(_) => {}

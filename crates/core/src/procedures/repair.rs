@@ -96,7 +96,7 @@ impl Repair {
         self.sent.is_none()
     }
 
-    /// This node was paused: that time does not count.
+    /// This node stalled: that time does not count.
     pub(crate) fn exclude_stall(&mut self, stalled: Duration) {
         if let Some(sent) = &mut self.sent {
             sent.deadline = sent.deadline + stalled;

@@ -135,7 +135,7 @@ impl Repoint {
         self.0.is_none()
     }
 
-    /// This node was paused: that time does not count.
+    /// This node stalled: that time does not count.
     pub(crate) fn exclude_stall(&mut self, now: Time, stalled: Duration) {
         let Some(progress) = &mut self.0 else { return };
         let times = progress.active.values_mut().map(|active| &mut active.since);

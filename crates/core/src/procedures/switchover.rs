@@ -52,7 +52,7 @@ impl Switchover {
         orders.commands.forget(is_for_switchover);
     }
 
-    /// This node was paused, and could not read any role meanwhile.
+    /// This node stalled, and could not read any role meanwhile.
     pub(crate) fn exclude_stall(&mut self, stalled: Duration) {
         if let Some(state) = &mut self.open {
             state.gives_up_at = state.gives_up_at + stalled;
@@ -77,7 +77,7 @@ impl Switchover {
         }
         match saga.phase {
             // First wait for the result of the pending command.
-            _ if plan.commands.sent_at(is_for_switchover).is_some() => {}
+            _ if plan.commands.is_pending(is_for_switchover) => {}
             Phase::Decided => state.pause(plan, &saga.target),
             Phase::Demoting => state.demote(plan, &saga.target),
             Phase::Promoted => state.release(plan, &saga.history.old_master),
@@ -211,7 +211,9 @@ impl SwitchoverState {
             self.promotion_unknown.or((!self.is_decided_here).then_some(self.since))
         {
             match plan.read(target, since) {
-                Some(facts) if facts.takes_writes() => return self.take_over(plan, target, facts),
+                Some(facts) if facts.takes_writes() => {
+                    return self.record_new_master(plan, target, facts);
+                }
                 // The candidate was still a replica after the command, so resending is safe and necessary.
                 Some(_) if self.promotion_unknown.take().is_some() => return self.retry_soon(see),
                 Some(_) => {}
@@ -299,7 +301,7 @@ impl SwitchoverState {
             (Demote, Done { .. } | Unknown(_)) => self.demotion_unknown = Some(now),
             (Demote, Refused(why)) => self.abort(format!("{addr} could not be demoted: {why}")),
             (Promote, Done { warnings, .. }) => {
-                // Use the role that was read with the command, unless this node was paused since.
+                // Use the role that was read with the command, unless this node stalled since.
                 let since = sent.at.max(now - plan.see.policy.testimony_age_max);
                 (self.promotion_unknown, self.may_promote) = (Some(since), true);
                 plan.publish_warnings(addr, warnings);

@@ -20,7 +20,7 @@ pub struct Comeback {
 pub(super) struct Absence {
     /// The instance certainly served no client at this time, and has not been seen serving since.
     idle_at: Option<Time>,
-    /// When this node was paused for the last time.
+    /// When this node stalled for the last time.
     stall_ended_at: Time,
     comeback: Option<Comeback>,
 }
@@ -28,7 +28,7 @@ pub(super) struct Absence {
 impl Absence {
     /// Records that the instance served no client when it was probed at `asked_at`.
     pub(super) fn note_idle(&mut self, asked_at: Time) {
-        // A pause of this node moves the timestamps of earlier probes forward, so that it does not count as silence. Their
+        // A stall of this node moves the timestamps of earlier probes forward, so that it does not count as silence. Their
         // answers may be older than those timestamps, and the instance may have served clients since.
         if asked_at > self.stall_ended_at {
             self.idle_at = Some(asked_at);
@@ -40,7 +40,7 @@ impl Absence {
         self.idle_at
     }
 
-    /// This node was paused until now.
+    /// This node stalled until now.
     pub(super) fn note_stall(&mut self, now: Time) {
         self.stall_ended_at = now;
     }

@@ -39,7 +39,7 @@ impl Watch {
         if self.needs_new_answer() { State::Unknown } else { self.state }
     }
 
-    /// The state for display: an instance that was down before this node was paused stays down until there is new evidence.
+    /// The state for display: an instance that was down before this node stalled stays down until there is new evidence.
     pub fn shown_state(&self) -> State {
         self.state
     }

@@ -522,7 +522,7 @@ fn a_refusal_queued_while_this_node_was_paused_does_not_date_the_comeback() {
     let (seq, _) = watch.due(at(10), &policy()).expect("asked");
     watch.probed(at(11), seq, Probed::Refused, &policy());
     let (seq, _) = watch.due(at(19), &policy()).expect("asked again");
-    // The refusal is queued while this node is paused, and the server starts meanwhile.
+    // The refusal is queued while this node stalls, and the server starts meanwhile.
     watch.discard(Duration::from_secs(5), at(5020), &policy());
     watch.probed(at(5020), seq, Probed::Refused, &policy());
     let (seq, _) = watch.due(at(5050), &policy()).expect("asked once more");

@@ -28,7 +28,7 @@ pub(super) struct Outage {
     away: bool,
     /// Silence does not count before this moment.
     not_before: Time,
-    /// This node was paused: a refusal does not count until there is another one.
+    /// This node stalled: a refusal does not count until there is another one.
     unproven: bool,
 }
 
@@ -98,7 +98,7 @@ impl Outage {
         self.unproven = false;
     }
 
-    /// This node was paused for `stalled`. Returns whether the instance has to be probed again: not if it was down and refused
+    /// This node has stalled for that long. Returns whether the instance has to be probed again: not if it was down and refused
     /// a connection a moment ago.
     pub(super) fn discard(
         &mut self,
@@ -169,7 +169,7 @@ impl Watch {
         self.trouble.and_then(|trouble| trouble.reached)
     }
 
-    /// Whether the instance was down before this node was paused, and has since neither refused a connection nor had time to
+    /// Whether the instance was down before this node stalled, and has since neither refused a connection nor had time to
     /// answer. No decision may rely on its state until then.
     pub fn needs_new_answer(&self) -> bool {
         self.state == State::Down && self.trouble.is_some_and(|trouble| trouble.unproven)

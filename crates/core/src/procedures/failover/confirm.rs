@@ -2,7 +2,7 @@
 
 use super::Failover;
 use super::doubt::report_age_max;
-use super::promote::{has_deleted_data, master_serves, may_have_changed, note_attempt};
+use super::promote::{has_deleted_data, is_master_back, may_have_changed, note_attempt};
 use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::contest::Contest;
@@ -18,7 +18,7 @@ use crate::watch::Death;
 
 impl Failover {
     /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
-    /// was slow, another leader made it, or this node was paused. So the master must still be dead now.
+    /// was slow, another leader made it, or this node stalled. So the master must still be dead now.
     pub(super) fn confirm_death(&mut self, plan: &mut Plan<'_>, saga: &Saga) -> bool {
         let see = plan.see;
         let (now, policy) = (see.now, &see.policy);
@@ -85,7 +85,7 @@ impl Failover {
             return false;
         }
         let is_old = is_stale || see.record.decision_age(see.now) > see.silence_max();
-        if see.may_serve_others(seen.death)
+        if see.may_be_only_cut_off(seen.death)
             && let Some(addr) = see.replica_with_news(see.decided_at())
         {
             let why = format!("its replica {addr} receives data from it again");
@@ -99,7 +99,7 @@ impl Failover {
             return true;
         }
         let Some(why) = why_outdated(see, saga, seen, is_late) else { return true };
-        self.elect_again(plan, saga, why);
+        self.drop_candidate(plan, saga, why);
         false
     }
 
@@ -128,13 +128,13 @@ impl Failover {
         let facts = plan.see.current(target).filter(|facts| facts.may_have_failed_to_load());
         let is_empty = facts.map_or(Some(false), |facts| has_deleted_data(plan, target, facts));
         if is_empty == Some(true) {
-            self.elect_again(plan, saga, format!("{target} {IS_FLUSHED}"));
+            self.drop_candidate(plan, saga, format!("{target} {IS_FLUSHED}"));
         }
         is_empty == Some(false)
     }
 
     /// Drops a candidate to which no promotion was sent. The failover stays open if an earlier one may have become a master.
-    fn elect_again(&mut self, plan: &mut Plan<'_>, saga: &Saga, why: String) {
+    fn drop_candidate(&mut self, plan: &mut Plan<'_>, saga: &Saga, why: String) {
         match may_have_changed(saga) {
             true => self.abandon(plan, self.candidate.may_be_promoted(), why),
             false => self.undo(plan, &why),
@@ -146,7 +146,7 @@ impl Failover {
     fn end_unconfirmed(&mut self, plan: &mut Plan<'_>, why: &str) -> bool {
         let see = plan.see;
         let Some(mut saga) =
-            plan.saga().filter(|saga| may_have_changed(saga) && !master_serves(see))
+            plan.saga().filter(|saga| may_have_changed(saga) && !is_master_back(see))
         else {
             self.undo(plan, why);
             return true;
@@ -232,7 +232,7 @@ fn has_candidate_restarted(see: &See<'_>, saga: &Saga) -> bool {
 fn may_have_served_since_election(see: &See<'_>, seen: SeenDeath) -> bool {
     let age = see.record.decision_age(see.now);
     match seen.death {
-        // A node that was paused can miss a whole restart.
+        // A node that has stalled can miss a whole restart.
         Death::Refusing | Death::Loading => {
             age > see.policy.testimony_age_max
                 || see.master_refused_since() > Some(see.decided_at())

@@ -25,7 +25,7 @@ pub(super) enum Corroboration {
     Ask(Vec<WantedProbe>),
     /// A replica has news of the master; ask again at this moment.
     Contradicted {
-        /// A sentence that follows "the master cannot be reached, but".
+        /// What speaks against its death, as a part of a sentence.
         why: String,
         /// When to look again.
         again_at: Time,
@@ -78,7 +78,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
     if policy.has(Mutation::ReplicasUnheard) {
         return Corroboration::Dead;
     }
-    let links_count = death == Death::Refusing || see.may_serve_others(death);
+    let links_count = death == Death::Refusing || see.may_be_only_cut_off(death);
     let is_new_refusal = match death == Death::Refusing {
         true => now < first_sign + policy.max_down_time,
         false => see.is_new_refusal_reported(),

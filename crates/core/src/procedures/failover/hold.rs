@@ -38,8 +38,8 @@ impl Hold {
         }
     }
 
-    pub(super) fn until(&self) -> Option<Time> {
-        self.until
+    pub(super) fn is_active(&self) -> bool {
+        self.until.is_some()
     }
 
     /// The candidates of the failover that failed last.

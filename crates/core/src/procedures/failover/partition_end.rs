@@ -36,7 +36,7 @@ impl PartitionEnd {
     ) -> Option<Time> {
         let master = see
             .master()
-            .filter(|_| see.may_serve_others(seen.death) && !see.is_crash_reported())?;
+            .filter(|_| see.may_be_only_cut_off(seen.death) && !see.is_crash_reported())?;
         let has_replica = see.other_addrs().any(|addr| see.serves(addr));
         if has_votes && has_replica {
             self.complete_at = see.now;

@@ -20,21 +20,21 @@ use crate::time::Time;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Promotion {
     /// The promotion was found half done, and the role of the candidate is being read.
-    Found { since: Time },
+    Unread { since: Time },
     /// The candidate was told to become the master; since `unknown_at` it may be one.
-    Told { since: Time, unknown_at: Option<Time> },
+    Sent { since: Time, unknown_at: Option<Time> },
 }
 
 impl Promotion {
     /// The deadline for a candidate. A command in flight completes or times out shortly, and may still succeed until then.
     fn deadline(self, policy: &Policy, orders: &Orders) -> Time {
-        let (Self::Found { since } | Self::Told { since, .. }) = self;
+        let (Self::Unread { since } | Self::Sent { since, .. }) = self;
         let grace = if is_in_flight(orders) { policy.result_timeout() } else { Duration::ZERO };
         since + policy.promote_timeout + grace
     }
 
     pub(super) fn exclude_stall(&mut self, now: Time, stalled: Duration) {
-        let (Self::Found { since } | Self::Told { since, .. }) = self;
+        let (Self::Unread { since } | Self::Sent { since, .. }) = self;
         *since = (*since + stalled).min(now);
     }
 }
@@ -52,7 +52,7 @@ impl Failover {
 
     fn advance_promotion(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
         let (see, target) = (plan.see, &saga.target);
-        let Stage::Promoting(told @ Promotion::Told { since, unknown_at }) = self.stage else {
+        let Stage::Promoting(sent @ Promotion::Sent { since, unknown_at }) = self.stage else {
             if self.resolve_earlier_promotion(plan, saga)
                 && !plan.awaits_relayed_follow(target)
                 && self.confirm_death(plan, saga)
@@ -62,7 +62,7 @@ impl Failover {
                 self.send_promotion(
                     plan,
                     target,
-                    Promotion::Told { since: see.now, unknown_at: None },
+                    Promotion::Sent { since: see.now, unknown_at: None },
                 );
             }
             return;
@@ -80,12 +80,12 @@ impl Failover {
                 self.send_promotion(
                     plan,
                     target,
-                    Promotion::Told { since, unknown_at: Some(see.now) },
+                    Promotion::Sent { since, unknown_at: Some(see.now) },
                 );
             }
-            _ if see.now < told.deadline(&see.policy, plan) => {}
+            _ if see.now < sent.deadline(&see.policy, plan) => {}
             // Only the wait begins again, and the command in flight is still awaited.
-            _ if is_only_candidate(see, saga) => self.change_told(|since, _| *since = see.now),
+            _ if is_only_candidate(see, saga) => self.change_sent(|since, _| *since = see.now),
             _ => {
                 self.abandon(
                     plan,
@@ -103,7 +103,7 @@ impl Failover {
         if self.candidate != Candidate::Unknown {
             return true;
         }
-        let since = self.found_at().unwrap_or_else(|| {
+        let since = self.reading_since().unwrap_or_else(|| {
             self.read_candidate_again(plan);
             plan.ask_replicas(see.now);
             see.now
@@ -131,8 +131,8 @@ impl Failover {
     }
 
     /// Since when the role of the candidate is being read.
-    fn found_at(&self) -> Option<Time> {
-        if let Stage::Promoting(Promotion::Found { since }) = self.stage {
+    fn reading_since(&self) -> Option<Time> {
+        if let Stage::Promoting(Promotion::Unread { since }) = self.stage {
             Some(since)
         } else {
             None
@@ -141,20 +141,20 @@ impl Failover {
 
     fn read_candidate_again(&mut self, plan: &mut Plan<'_>) {
         let since = plan.see.now;
-        self.enter(plan, Stage::Promoting(Promotion::Found { since }));
+        self.enter(plan, Stage::Promoting(Promotion::Unread { since }));
     }
 
-    fn send_promotion(&mut self, plan: &mut Plan<'_>, target: &Addr, told: Promotion) {
+    fn send_promotion(&mut self, plan: &mut Plan<'_>, target: &Addr, sent: Promotion) {
         let see = plan.see;
-        self.enter(plan, Stage::Promoting(told));
+        self.enter(plan, Stage::Promoting(sent));
         let run_id = see.record.target_process().filter(|_| !see.policy.has(Mutation::AnyProcess));
         let promote =
             see.promote_command(target, run_id.cloned(), see.record.offset_elected(target));
         plan.command(target, promote, Owner::Failover);
     }
 
-    fn change_told(&mut self, change: impl FnOnce(&mut Time, &mut Option<Time>)) {
-        if let Stage::Promoting(Promotion::Told { since, unknown_at }) = &mut self.stage {
+    fn change_sent(&mut self, change: impl FnOnce(&mut Time, &mut Option<Time>)) {
+        if let Stage::Promoting(Promotion::Sent { since, unknown_at }) = &mut self.stage {
             change(since, unknown_at);
         }
     }
@@ -167,7 +167,7 @@ impl Failover {
             CommandResult::Done { facts, warnings } => {
                 self.note_maybe_promoted(see.now);
                 plan.publish_warnings(target, &warnings);
-                // Facts from before this node was paused are outdated, so the candidate is read again.
+                // Facts from before this node stalled are outdated, so the candidate is read again.
                 if facts.takes_writes()
                     && see.now.since(facts.asked_at) <= see.policy.testimony_age_max
                 {
@@ -200,7 +200,7 @@ impl Failover {
     /// The candidate may be the master from now on: its role has to be read.
     fn note_maybe_promoted(&mut self, now: Time) {
         self.candidate.forget();
-        self.change_told(|_, unknown_at| *unknown_at = Some(now));
+        self.change_sent(|_, unknown_at| *unknown_at = Some(now));
     }
 
     /// The candidate was seen to be master: records it, or gives it up.
@@ -215,25 +215,24 @@ impl Failover {
         }
     }
 
-    /// Gives the candidate up, and decides for the next one under a new epoch, or ends the failover. `changed`: it may have
-    /// become a master.
-    pub(super) fn abandon(&mut self, plan: &mut Plan<'_>, changed: bool, why: String) {
+    /// Gives the candidate up, and decides for the next one under a new epoch, or ends the failover.
+    pub(super) fn abandon(&mut self, plan: &mut Plan<'_>, may_be_master: bool, why: String) {
         let see = plan.see;
         let Some(open) = &see.record.saga else { return };
         let (target, mut saga, mut entry) = (&open.target, open.clone(), see.record.draft());
-        note_attempt(&mut entry, &mut saga, changed, why.clone());
+        note_attempt(&mut entry, &mut saga, may_be_master, why.clone());
         // By this node's own clock, because the record's times may be another leader's. If the master is not dead but has
         // become a replica, the time of the last probe is the earliest reference.
         let first_sign =
-            see.sees_dead().map(|seen| seen.first_sign).or(self.found_at()).unwrap_or(see.now);
+            see.sees_dead().map(|seen| seen.first_sign).or(self.reading_since()).unwrap_or(see.now);
         let untried = Contest { tried: &saga.attempts, ..see.contest(Some(first_sign)) };
         let election = elect_successor(&Contest { read_after: Some(first_sign), ..untried });
-        let goes_on = !master_serves(see);
+        let goes_on = !is_master_back(see);
         let has_unasked = || elect_successor(&untried).chosen.is_some();
         if goes_on && election.chosen.is_none() && has_unasked() {
             // Another replica may be able to take over, and was not asked since the master died, as far as this node knows:
-            // this node has just become the leader, or was paused. The candidate is tried once more meanwhile.
-            if changed {
+            // this node has just become the leader, or has stalled. The candidate is tried once more meanwhile.
+            if may_be_master {
                 self.candidate.forget();
                 self.read_candidate_again(plan);
             } else {
@@ -273,7 +272,9 @@ impl Failover {
         let mut history = saga.history.ended(see.now, Outcome::Failed);
         history.add_reason(&format!("no candidate could be verified as the new master: {why}"));
         entry.saga = None;
-        if changed && see.policy.on_failed_failover == OnFailedFailover::Halt && !master_serves(see)
+        if changed
+            && see.policy.on_failed_failover == OnFailedFailover::Halt
+            && !is_master_back(see)
         {
             let reason = format!(
                 "the failover of {} failed, and may have changed a server ({why}); check which instance is the master, then \
@@ -283,7 +284,7 @@ impl Failover {
             entry.status = Status::Halted { reason, at: see.now };
         } else {
             let wait = self.hold.wait_after_failure(changed, see);
-            if !master_serves(see) {
+            if !is_master_back(see) {
                 history.add_reason(&format!("next attempt in {} s", wait.as_secs_f64()));
             }
             let next = see.now + wait;
@@ -298,12 +299,17 @@ impl Failover {
 }
 
 /// Records that the candidate was abandoned. If it may have become a master, it is demoted as soon as it is seen.
-pub(super) fn note_attempt(entry: &mut GroupEntry, saga: &mut Saga, changed: bool, reason: String) {
+pub(super) fn note_attempt(
+    entry: &mut GroupEntry,
+    saga: &mut Saga,
+    may_be_master: bool,
+    reason: String,
+) {
     let (addr, epoch) = (saga.target.clone(), entry.epoch);
-    if changed {
+    if may_be_master {
         entry.edit(&addr, |known| known.abandoned = Some(epoch));
     }
-    saga.attempts.push(Attempt { addr, epoch, changed, reason });
+    saga.attempts.push(Attempt { addr, epoch, changed: may_be_master, reason });
 }
 
 /// Whether a candidate that was abandoned may have become a master.
@@ -327,7 +333,7 @@ pub(super) fn has_deleted_data(plan: &mut Plan<'_>, target: &Addr, facts: &Facts
 }
 
 fn is_in_flight(orders: &Orders) -> bool {
-    orders.commands.sent_at(|owner| owner == Owner::Failover).is_some()
+    orders.commands.is_pending(|owner| owner == Owner::Failover)
 }
 
 /// Whether it would be useless to give up a slow candidate: it is up, and there is no other one. A failover that ends without
@@ -343,12 +349,12 @@ fn is_only_candidate(see: &See<'_>, saga: &Saga) -> bool {
 
 /// Whether the recorded master still has to be replaced. If it is back with its data, a promotion would discard its new writes.
 fn needs_successor(see: &See<'_>) -> bool {
-    !master_serves(see) || see.unsettled_restart().is_some()
+    !is_master_back(see) || see.unsettled_restart().is_some()
 }
 
 /// Whether the recorded master came back with its data while its candidates failed. Then no other instance is promoted, and
 /// any that was already promoted is demoted.
-pub(super) fn master_serves(see: &See<'_>) -> bool {
+pub(super) fn is_master_back(see: &See<'_>) -> bool {
     let serves_here = see.watches.current_master(&see.record.master).is_some()
         && see.reign.isolated_since().is_none();
     !see.reign.is_emptied() && (serves_here || see.master_serves_others(see.decided_at()))

@@ -128,7 +128,7 @@ impl Fences {
         if let Some(sent) = plan.take_overdue(is_for_fence) {
             self.retries.note_failed(plan, &sent.to, "the outcome is unknown");
         }
-        plan.commands.sent_at(is_for_fence).is_some()
+        plan.commands.is_pending(is_for_fence)
     }
 
     /// The command with this setting ended. Its result is recorded only if the group `is_idle`; else it is sent again.

@@ -15,7 +15,7 @@ use crate::watch::Watch;
 
 impl Repair {
     /// Makes the recorded master a master again, or adopts the one that has taken its place.
-    pub(crate) fn consider_master(&mut self, plan: &mut Plan<'_>) -> Option<String> {
+    pub(crate) fn consider_deposed_master(&mut self, plan: &mut Plan<'_>) -> Option<String> {
         let see = plan.see;
         let master = &see.record.master;
         let watch = see.watches.serving(master)?;
@@ -45,7 +45,7 @@ impl Repair {
 
     /// Adopts the successor of a recorded master that only another node reaches, if that node reads it as a replica. It does
     /// not get its role back, because this node cannot check whether it has lost its data.
-    pub(crate) fn consider_unreached_master(plan: &mut Plan<'_>) -> Option<String> {
+    pub(crate) fn adopt_for_unreached_master(plan: &mut Plan<'_>) -> Option<String> {
         let see = plan.see;
         let (_, of) = see.followed_by_unreached_master()?;
         let what = format!("{}, which this node does not reach, follows {of}", see.record.master);

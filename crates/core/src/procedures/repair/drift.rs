@@ -56,8 +56,7 @@ impl Drifts {
         let now = plan.see.now;
         let since = *self.0.entry(addr.clone()).or_insert(now);
         let at = since + plan.see.policy.drift_wait;
-        if now < at {
-            plan.wake_at(at);
+        if plan.waits_until(at) {
             return Err(format!("{why}; this is undone at {at}, unless it has changed by then"));
         }
         Ok(format!("{why}; this lasted {} s", now.since(since).as_secs()))

@@ -46,7 +46,7 @@ impl SwitchoverState {
     }
 
     /// Records the candidate as master, as soon as the old master is no longer a master, or another server has its address.
-    pub(super) fn take_over(&mut self, plan: &mut Plan<'_>, target: &Addr, facts: &Facts) {
+    pub(super) fn record_new_master(&mut self, plan: &mut Plan<'_>, target: &Addr, facts: &Facts) {
         let see = plan.see;
         if facts.run_id.as_ref() != see.record.target_process() {
             let why = format!(
