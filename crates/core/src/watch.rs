@@ -46,6 +46,8 @@ pub struct Watch {
     since: Time,
     watched_since: Time,
     last_reply: Option<Time>,
+    /// The last time at which it may have accepted writes, by its answers.
+    served_at: Option<Time>,
     trouble: Option<Outage>,
     /// Since when this node has lacked the files or ports for a probe.
     unprobed_since: Option<Time>,
@@ -97,6 +99,7 @@ impl Watch {
             since: now,
             watched_since: now,
             last_reply: None,
+            served_at: None,
             trouble: None,
             unprobed_since: None,
             loading: None,
@@ -321,6 +324,9 @@ impl Watch {
         };
         if how == How::Loading {
             self.absence.note_idle(asked_at);
+        } else {
+            // The answer may have waited during a stall of this node.
+            self.served_at = Some(facts.as_ref().map_or(now, |facts| facts.asked_at));
         }
         let returned = was_away || restarted || self.state == State::Down;
         self.returned |= returned;

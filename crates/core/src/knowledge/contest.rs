@@ -15,7 +15,8 @@ pub(crate) struct Contest<'a> {
     pub(crate) tried: &'a [Attempt],
     /// Instances that take no part, as if they were not in the group.
     pub(crate) left_out: &'a [&'a Addr],
-    /// When the master died; now, when it lives and the question is who could replace it.
+    /// This node's first sign of the master's death, which may have happened much earlier. It is now if the master lives, and
+    /// the question is who could replace it.
     pub(crate) dead_since: Time,
     /// The recorded master lost its data. Every instance with data of the group is better than it, even one that has begun
     /// to copy what the master has now.

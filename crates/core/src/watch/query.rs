@@ -54,6 +54,11 @@ impl Watch {
         self.last_reply
     }
 
+    /// When it last answered without loading its data.
+    pub(crate) fn served_at(&self) -> Option<Time> {
+        self.served_at
+    }
+
     /// Since when the instance has been seen as a master, or as a replica of its current master, without interruption.
     pub fn follows_since(&self) -> Time {
         self.follows_since

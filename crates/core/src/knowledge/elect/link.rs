@@ -29,7 +29,7 @@ pub(super) fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
     };
     let is_old_at = |died_at| is_too_old(contest, facts, secs, died_at);
     if !is_old_at(contest.dead_since)
-        || earliest_death(contest, addr, facts).is_some_and(|at| !is_old_at(at))
+        || last_sign_of_life(contest, addr, facts).is_some_and(|at| !is_old_at(at))
     {
         return Ok(());
     }
@@ -60,22 +60,25 @@ fn is_too_old(contest: &Contest<'_>, facts: &Facts, secs: u64, died_at: Time) ->
     secs > (facts.asked_at.since(died_at) + contest.policy.max_link_down).as_secs()
 }
 
-/// The last sign of life of a master that does not answer. `None` if it may have outlived the link of this replica: the history
+/// The last sign of life of a master that does not serve. `None` if it may have outlived the link of this replica: the history
 /// says so, or would not mention this replica.
-fn earliest_death(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Option<Time> {
+fn last_sign_of_life(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Option<Time> {
     let entry = &contest.record;
     let is_follower =
         |facts: &Facts| entry.follows_master(facts) && entry.is_on_newest_history(facts);
-    let master = contest.master().filter(|watch| watch.away())?;
+    let master = contest.master().filter(|watch| watch.lost_since().is_some())?;
     if !is_follower(facts) || entry.instances.get(addr)?.trouble.is_some() {
         return None;
     }
     let contacts = contest.other_addrs().filter_map(|other| {
-        let facts = contest.facts_of(other).filter(|facts| is_follower(facts))?;
-        let lost_at = link_down_secs(facts).map(|secs| facts.asked_at - Duration::from_secs(secs));
+        // A replica that was frozen notices the loss late. Only more data prove that it heard the master for longer.
+        let its = contest
+            .facts_of(other)
+            .filter(|its| is_follower(its) && (other == addr || its.offset > facts.offset))?;
+        let lost_at = link_down_secs(its).map(|secs| its.asked_at - Duration::from_secs(secs));
         lost_at.max(contest.heard_master_at(other))
     });
-    contacts.chain(master.last_reply()).max()
+    contacts.chain(master.served_at()).max()
 }
 
 /// When the recorded master took over from this process. Until its first link, a demoted master reports the same as a server
