@@ -72,7 +72,7 @@ impl Repoint {
         if self.0.is_none() {
             self.0 = Progress::begin(plan);
         }
-        let Some(progress) = &mut self.0 else { return };
+        let Some(progress) = &mut self.0 else { return self.await_role(plan) };
         progress.verify_links(plan);
         progress.demote_returned(plan);
         progress.add_returned_replicas(see);
@@ -141,6 +141,21 @@ impl Repoint {
         let times = progress.active.values_mut().map(|active| &mut active.since);
         for since in times.chain([&mut progress.since]) {
             *since = (*since + stalled).min(now);
+        }
+    }
+
+    /// Limits the wait for a new master that answers only with errors, because an open change blocks the operator's requests.
+    fn await_role(&self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        let deadline = see.term.since().max(see.reign.since()) + see.policy.failover_timeout;
+        // Only a later answer counts, because this node may have stalled until now.
+        if see.master().and_then(Watch::last_reply) >= Some(deadline) {
+            self.finish(
+                plan,
+                Some("the new master did not report its role within failover_timeout"),
+            );
+        } else {
+            plan.wake_at(deadline.max(see.now + see.policy.check_interval));
         }
     }
 

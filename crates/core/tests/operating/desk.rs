@@ -28,6 +28,8 @@ pub(crate) enum Mood {
     Serves,
     /// It is loading its data. It answers probes, but executes no command.
     Loads,
+    /// It has reached `maxclients`, and answers only with that error.
+    IsFull,
     Refuses,
     Silent,
 }
@@ -273,6 +275,10 @@ impl Desk {
                 facts: Some(Box::new(self.facts(port))),
                 socket: None,
             }),
+            Some(Mood::IsFull) => {
+                let health = Health::Busy("max number of clients reached".to_owned());
+                Some(Probed::Replied { health, facts: None, socket: None })
+            }
             Some(Mood::Silent) => None,
             Some(Mood::Refuses) | None => Some(Probed::Refused),
         }

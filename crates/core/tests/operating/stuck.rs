@@ -21,6 +21,22 @@ fn a_replica_whose_link_does_not_come_up_makes_room_for_the_next_one() {
     assert!(notes.any(|note| note.contains("its link was not up within 60 s")), "{failover:?}");
 }
 
+/// While a change is open, the operator can neither pause the group nor force a failover.
+#[test]
+fn a_failover_is_closed_although_the_next_leader_cannot_read_the_new_master() {
+    let mut desk = Desk::new();
+    desk.server(3).broken = true;
+    desk.kill(1);
+    desk.server(2).mood = Mood::IsFull;
+    desk.restart();
+    desk.pass(50_000);
+    assert_eq!((desk.master(), desk.entry().saga.is_some()), (2, true));
+    desk.pass(15_000);
+    let [failover] = desk.of_kind(Kind::Failover)[..] else { panic!("one failover") };
+    assert!(failover.reason.contains("did not report its role"), "{failover:?}");
+    desk.pause(None);
+}
+
 #[test]
 fn a_replica_that_is_promoted_by_hand_while_another_is_repointed_is_not_demoted_at_once() {
     let mut desk = Desk::new();
