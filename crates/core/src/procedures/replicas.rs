@@ -76,7 +76,14 @@ impl ReplicaReports {
 /// What is wrong with a replica of the recorded master; `None` when the instance is not such a replica, or when that is not
 /// clear.
 fn trouble_of(see: &See<'_>, addr: &Addr, watch: &Watch) -> Option<Option<Trouble>> {
-    let facts = watch.facts().filter(|facts| see.follows_recorded(addr, facts))?;
+    let Some(facts) = watch.facts() else {
+        // It died before this node started. A former master may have died as the master, which the history says already.
+        see.record.instances.get(addr).filter(|known| known.attached && !known.was_master)?;
+        return (watch.state() == State::Down).then_some(Some(Trouble::Down));
+    };
+    if !see.follows_recorded(addr, facts) {
+        return None;
+    }
     match watch.state() {
         State::Down => Some(Some(Trouble::Down)),
         State::Up if !watch.serves() || facts.asked_at < watch.answers_since() => None,

@@ -29,6 +29,18 @@ fn a_replica_that_goes_and_comes_back_is_in_the_history_once_under_any_leader() 
 }
 
 #[test]
+fn a_replica_that_died_while_the_node_was_down_is_in_the_history() {
+    let mut desk = Desk::new();
+    desk.server(2).mood = Mood::Refuses;
+    desk.restart();
+    desk.pass(5000);
+    desk.start(2);
+    let told = events(&desk);
+    assert_eq!(told.len(), 2, "{told:?}");
+    assert!(told[0].1.contains("went down") && told[1].1.contains("is back"), "{told:?}");
+}
+
+#[test]
 fn a_link_that_is_lost_for_long_is_in_the_history_and_a_short_loss_is_not() {
     let mut desk = Desk::new();
     desk.server(2).broken = true;
