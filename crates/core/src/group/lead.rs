@@ -102,6 +102,7 @@ impl Group {
         self.lead.repoint.exclude_stall(now, stalled);
         self.lead.repair.exclude_stall(stalled);
         self.lead.switchover.exclude_stall(stalled);
+        self.lead.fencing.exclude_stall(stalled);
     }
 
     /// When `handle_timeout` wants to be called next.

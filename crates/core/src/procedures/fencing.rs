@@ -9,6 +9,8 @@
 //! what the instance reports, and commands the difference. So nothing is lost when a leader dies between the two, and
 //! nothing is done twice.
 
+use std::time::Duration;
+
 use crate::instance::{Fence, MinReplicas};
 use crate::knowledge::See;
 use crate::limits::FENCE_REPLICAS;
@@ -46,6 +48,11 @@ impl Fences {
         if see.record.leaving.is_none() {
             self.removal = Removal::default();
         }
+    }
+
+    /// This node stalled: that time does not count.
+    pub(crate) fn exclude_stall(&mut self, stalled: Duration) {
+        self.removal.exclude_stall(stalled);
     }
 
     /// Brings the instances' settings to what they should be.

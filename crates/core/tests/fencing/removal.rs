@@ -28,6 +28,19 @@ fn removing_a_group_restores_the_settings_of_its_servers() {
 }
 
 #[test]
+fn a_stall_of_the_node_does_not_use_up_the_time_for_restoring_the_settings() {
+    let mut desk = Desk::fenced(2);
+    desk.server(3).mood = Mood::Silent;
+    desk.pass(10);
+    assert_eq!(desk.ask(Request::Remove(vec![addr(1).to_string()])), Answer::Done);
+    desk.now = desk.now + Duration::from_secs(60);
+    desk.server(3).mood = Mood::Serves;
+    desk.pass(12_000);
+    assert!(!desk.entry_is_there());
+    assert_eq!(desk.settings(), [FORMER; 3]);
+}
+
+#[test]
 fn a_group_that_is_being_removed_is_hidden_and_can_be_added_again() {
     let mut desk = Desk::fenced(2);
     desk.server(3).mood = Mood::Silent;

@@ -22,6 +22,10 @@ impl Removal {
     pub(super) fn note_restored(&mut self, addr: &Addr) {
         self.restored.insert(addr.clone());
     }
+
+    pub(super) fn exclude_stall(&mut self, stalled: Duration) {
+        self.since = self.since.map(|since| since + stalled);
+    }
 }
 
 impl Fences {
