@@ -18,6 +18,8 @@ use failover_core::view::GroupView;
 
 use super::{Dispatcher, HookCall};
 
+/// How long a node may be without a quorum after its start before that is reported.
+const START_PATIENCE: Duration = Duration::from_secs(30);
 /// How often outages are looked at.
 const OUTAGE_CHECK: Duration = Duration::from_millis(500);
 /// How long one must have lasted. By then a normal failover has begun, also if the replicas first had to reconnect.
@@ -27,6 +29,7 @@ const OUTAGE_MIN: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct LocalEvents {
     contact: LeaderContact,
+    started_at: Option<Time>,
     /// The masters that are down, while this node leads.
     down: BTreeMap<GroupName, ReportedOutage>,
     outages_checked_at: Option<Time>,
@@ -43,7 +46,7 @@ struct ReportedOutage {
 
 #[derive(Debug, Default)]
 enum LeaderContact {
-    /// This node has not heard from a leader since its start, so none was lost.
+    /// This node has not heard from a leader since its start, which is normal for a while.
     #[default]
     Never,
     Present,
@@ -172,12 +175,15 @@ impl LocalEvents {
     pub(crate) fn report_quorum(&mut self, dispatcher: &Dispatcher, fleet: &Fleet) {
         let led = fleet.led() && !fleet.lacks_voters();
         let known = *fleet.leadership() != Leadership::None;
+        let (now, _) = dispatcher.now();
+        let is_starting = now < *self.started_at.get_or_insert(now) + START_PATIENCE;
         let (event, reason) = match (&self.contact, led) {
             (LeaderContact::Never, true) if known => {
                 self.contact = LeaderContact::Present;
                 return;
             }
-            (LeaderContact::Present, false) => {
+            (LeaderContact::Never, false) if is_starting => return,
+            (LeaderContact::Never | LeaderContact::Present, false) => {
                 self.contact = LeaderContact::Lost;
                 let reason = if fleet.led() {
                     "most nodes are not running or not reachable: a dead master is not replaced until they are"

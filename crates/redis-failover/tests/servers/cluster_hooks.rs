@@ -16,6 +16,8 @@ const DOWN: Answer = Answer::Status(503, "");
 /// A twentieth of the time until a hanging hook is killed, with a margin for an election on a busy
 /// machine.
 const GAP_MAX: Duration = Duration::from_secs(3);
+/// For how long a node that has started without a quorum calls no hook.
+const START_PATIENCE: Duration = Duration::from_secs(30);
 
 /// A config file that names this webhook, and the flag for it.
 fn config_with(webhook: &Webhook) -> (tempfile::TempDir, String) {
@@ -181,6 +183,31 @@ fn a_node_that_knows_no_leader_any_more_says_so() {
     let back = pager.wait_for("quorum_back", 1).remove(0);
     assert_eq!(back.json["node"], cluster.id(others[1]));
     assert_eq!(pager.of_event("quorum_lost").len(), 1);
+}
+
+/// After a power failure only one node returns.
+#[test]
+fn a_node_that_finds_no_quorum_after_its_start_says_so() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let pager = Webhook::start(OK);
+    let (_dir, config) = config_with(&pager);
+    let mut cluster = guard(&group, &[&config]);
+    for node in 0..3 {
+        cluster.freeze(node);
+    }
+    for node in 0..3 {
+        cluster.kill9(node);
+    }
+    let before = pager.of_event("quorum_lost").len();
+    let started_at = common::now();
+    cluster.start(0);
+    let told = wait_until("the pager is called", START_PATIENCE + PATIENCE, || {
+        pager.of_event("quorum_lost").into_iter().nth(before)
+    });
+    assert_eq!(told.json["node"], cluster.id(0));
+    assert!(started_at.elapsed() >= START_PATIENCE, "a start is no loss");
+    cluster.start(1);
+    assert_eq!(pager.wait_for("quorum_back", 1)[0].json["node"], cluster.id(0));
 }
 
 #[test]
