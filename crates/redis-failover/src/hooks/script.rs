@@ -11,6 +11,8 @@ use failover_core::node::GroupName;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncReadExt, copy, sink};
 use tokio::process::{Child, ChildStderr, Command};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::printable;
@@ -20,6 +22,10 @@ use crate::config::ScriptLimits;
 const STDERR_BYTES_MAX: usize = 4096;
 /// Maximum time to wait for the end of standard error, if a child process keeps it open.
 const STDERR_END_LIMIT: Duration = Duration::from_millis(50);
+/// Maximum time to wait for the end of a killed script. It may belong to another user, or wait for a disk.
+const KILL_LIMIT: Duration = Duration::from_secs(1);
+/// Limits the threads that start scripts. Those that hang must leave enough for name lookups.
+static STARTS: Semaphore = Semaphore::const_new(64);
 /// Variables that every script has in its environment. They are needed to find programs, and for the locale.
 const ENVIRONMENT: [&str; 9] =
     ["PATH", "HOME", "USER", "LOGNAME", "SHELL", "TMPDIR", "TZ", "LANG", "LC_ALL"];
@@ -83,9 +89,9 @@ impl ScriptHook {
         event: &str,
         deadline: Instant,
     ) -> ScriptEnd {
-        let child = self.command(path, args, event).spawn();
-        let mut running = match child {
-            Ok(child) => RunningScript::new(child),
+        let mut command = self.command(path, args, event);
+        let mut running = match start(deadline, move || command.spawn()).await {
+            Ok(running) => running,
             Err(error) => return ScriptEnd::NotStarted(error),
         };
         match timeout_at(deadline, running.wait()).await {
@@ -95,10 +101,7 @@ impl ScriptHook {
                 script_end(status, stderr)
             }
             Ok(Err(error)) => ScriptEnd::Killed { why: format!("waiting for it failed: {error}") },
-            Err(_) => {
-                running.kill().await;
-                ScriptEnd::Killed { why: "it took too long and was killed".to_owned() }
-            }
+            Err(_) => running.kill().await,
         }
     }
 
@@ -119,6 +122,27 @@ impl ScriptHook {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         command
     }
+}
+
+/// Starts a process on another thread, because that blocks while the file system of the script hangs. A process that starts
+/// after the deadline is killed at once.
+async fn start(
+    deadline: Instant,
+    spawn: impl FnOnce() -> io::Result<Child> + Send + 'static,
+) -> io::Result<RunningScript> {
+    let started = async {
+        let permit = STARTS.acquire().await.map_err(io::Error::other)?;
+        let work = move || {
+            let _permit = permit;
+            spawn().map(RunningScript::new)
+        };
+        spawn_blocking(work).await?
+    };
+    timeout_at(deadline, started).await.unwrap_or_else(|_| {
+        let why =
+            "that took too long; check the file systems of the script and of its working directory";
+        Err(io::Error::new(io::ErrorKind::TimedOut, why))
+    })
 }
 
 fn script_end(status: ExitStatus, stderr: String) -> ScriptEnd {
@@ -181,9 +205,17 @@ impl RunningScript {
         }
     }
 
-    async fn kill(&mut self) {
+    /// Ends a script whose time is over.
+    async fn kill(&mut self) -> ScriptEnd {
         self.kill_group();
-        let _ = self.child.wait().await;
+        let why = match timeout(KILL_LIMIT, self.child.wait()).await {
+            Ok(_) => "it took too long and was killed".to_owned(),
+            Err(_) => format!(
+                "it took too long and could not be killed: stop the process {} by hand",
+                self.child.id().unwrap_or_default()
+            ),
+        };
+        ScriptEnd::Killed { why }
     }
 
     fn kill_group(&mut self) {
@@ -286,7 +318,11 @@ mod tests {
         assert!(matches!(&end, ScriptEnd::Killed { why } if why.contains("too long")), "{end:?}");
         assert!(took < Duration::from_secs(5), "{took:?}");
         let pid = std::fs::read_to_string(pid_file).expect("it was started");
-        let stat = format!("/proc/{}/stat", pid.trim());
+        assert_ends(pid.trim().parse().expect("a number")).await;
+    }
+
+    async fn assert_ends(pid: u32) {
+        let stat = format!("/proc/{pid}/stat");
         // The new parent of the orphaned process may take a moment to reap it.
         let dead = || std::fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "));
         for _ in 0..500 {
@@ -296,6 +332,38 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         panic!("{pid} still runs");
+    }
+
+    fn sleeper() -> io::Result<Child> {
+        Command::new("sleep").arg("600").process_group(0).spawn()
+    }
+
+    /// The runtime of this test has one thread, which must stay free.
+    #[tokio::test]
+    async fn a_start_that_hangs_is_given_up_and_its_late_process_is_killed() {
+        let (release, is_released) = std::sync::mpsc::channel();
+        let (report, pid) = tokio::sync::oneshot::channel();
+        let spawn = move || {
+            is_released.recv_timeout(Duration::from_secs(5)).expect("the test goes on");
+            sleeper().inspect(|child| report.send(child.id()).expect("the test waits"))
+        };
+        let started = start(Instant::now() + Duration::from_millis(50), spawn).await;
+        assert_eq!(started.err().map(|error| error.kind()), Some(io::ErrorKind::TimedOut));
+        release.send(()).expect("it still hangs");
+        assert_ends(pid.await.expect("it starts").expect("it has an id")).await;
+    }
+
+    #[tokio::test]
+    async fn a_script_that_survives_its_kill_is_not_waited_for() {
+        let mut running = RunningScript::new(sleeper().expect("it starts"));
+        // No signal is sent, as if the process belonged to another user.
+        let group = running.group.take();
+        let end = timeout(KILL_LIMIT * 5, running.kill()).await;
+        running.group = group;
+        assert!(
+            matches!(&end, Ok(ScriptEnd::Killed { why }) if why.contains("could not be killed")),
+            "{end:?}"
+        );
     }
 
     #[tokio::test]
