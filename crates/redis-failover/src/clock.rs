@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 /// How often the node checks whether the wall clock was set.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// Smaller differences are ignored. Only the ends of pauses and rules depend on the wall clock.
+/// Smaller differences are ignored.
 const JUMP_MIN: Duration = Duration::from_secs(10);
 /// A jump of the wall clock is followed only if two checks in a row measure the same gap, within this tolerance.
 const GAP_TOLERANCE: Duration = Duration::from_secs(1);

@@ -83,7 +83,7 @@ impl Plan<'_> {
     }
 
     /// The entry without the open change, and the finished history of that change.
-    pub(crate) fn close_saga(&self, outcome: Outcome) -> Option<(GroupEntry, HistoryEntry)> {
+    pub(crate) fn draft_closed_saga(&self, outcome: Outcome) -> Option<(GroupEntry, HistoryEntry)> {
         let history = self.saga()?.history.ended(self.see.now, outcome);
         Some((GroupEntry { saga: None, ..self.see.record.draft() }, history))
     }

@@ -214,7 +214,7 @@ fn learn_from_replicas(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
             && !entry.lineage.contains(id)
             && !is_foreign_history(see, watch, id)
             && !needs_confirmation(see, facts)
-            && has_kept_data(plan, watch)
+            && confirm_complete_copy(plan, watch)
         {
             // The newest history is what the master reports, or what a replica that just heard of it reported since then. A
             // replica that is cut off still reports its link as up.
@@ -256,7 +256,7 @@ fn needs_confirmation(see: &See<'_>, replica: &Facts) -> bool {
 }
 
 /// Whether a replica with a new history was compared with all other instances, and is not the copy of an emptied master.
-fn has_kept_data(plan: &mut Plan<'_>, replica: &Watch) -> bool {
+fn confirm_complete_copy(plan: &mut Plan<'_>, replica: &Watch) -> bool {
     !plan.see.watches.values().any(Watch::is_unheard)
         && !plan.awaits_all_counts(replica.history_since())
         && !is_emptied_copy(plan.see, replica)

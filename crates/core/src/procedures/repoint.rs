@@ -162,7 +162,7 @@ impl Repoint {
     /// Closes the change. The promotion holds, whatever became of the replicas.
     fn finish(&self, plan: &mut Plan<'_>, note: Option<&str>) {
         let see = plan.see;
-        let Some((mut entry, mut history)) = plan.close_saga(Outcome::Done) else { return };
+        let Some((mut entry, mut history)) = plan.draft_closed_saga(Outcome::Done) else { return };
         if let Some(Progress { accepted, active, .. }) = &self.0 {
             for (addr, wrote) in accepted {
                 entry.edit(addr, |known| known.role_written = *wrote);

@@ -180,7 +180,7 @@ impl OpenRequest {
             ChangeKind::Failover { .. } => request.asked + REPLICAS_AWAITED,
         };
         if !plan.waits_until(until)
-            && let Some((_, history)) = plan.close_saga(Outcome::Done)
+            && let Some((_, history)) = plan.draft_closed_saga(Outcome::Done)
         {
             self.answer(plan, result(see, decided, &history));
         }

@@ -95,7 +95,7 @@ struct Task {
     rewrite_timer: Option<Pin<Box<Sleep>>>,
     snapshots: Snapshots,
     name_check: NameCheck,
-    /// The last new connection led to another instance, so it means nothing that the next one is accepted.
+    /// The last new connection led to another instance, so an accepted connection does not show that this one is back.
     is_name_outdated: bool,
 }
 

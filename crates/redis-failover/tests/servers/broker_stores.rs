@@ -214,7 +214,7 @@ fn each_outage_of_etcd_is_named_in_the_log() {
     let mut store = Store::start(Agree::Etcd, 1);
     let mut cluster = Cluster::plan(1).through(Agree::Etcd, &store.addrs());
     cluster.start_all();
-    let count = || cluster.log(0).matches("no node can act without etcd").count();
+    let count = || cluster.log(0).matches("this node cannot act without etcd").count();
     for _ in 0..3 {
         wait_until("the node is healthy", PATIENCE, || {
             (cluster.node(0).get("/v1/health").status == 200).then_some(())

@@ -204,7 +204,9 @@ impl Failover {
     /// The reason for a promotion is gone before it was sent.
     fn undo(&self, plan: &mut Plan<'_>, why: &str) {
         let (record, name) = (&plan.see.record, &plan.see.name);
-        let Some((mut entry, mut history)) = plan.close_saga(Outcome::Undone) else { return };
+        let Some((mut entry, mut history)) = plan.draft_closed_saga(Outcome::Undone) else {
+            return;
+        };
         // An earlier leader may have sent a promotion that is still to happen.
         if let Some(target) = record.target().filter(|_| self.candidate.may_be_promoted()) {
             entry.edit(target, |known| known.abandoned = Some(record.epoch));

@@ -22,11 +22,11 @@ const FORGIVEN_AFTER: Duration = Duration::from_secs(3600);
 
 /// When the leader may send each instance its setting again.
 #[derive(Debug, Default)]
-pub(super) struct FenceRetries(BTreeMap<Addr, FencePauses>);
+pub(super) struct FenceRetries(BTreeMap<Addr, FenceBackoffs>);
 
 /// What has gone wrong with the setting of one process.
 #[derive(Debug, Default)]
-struct FencePauses {
+struct FenceBackoffs {
     run_id: Option<Arc<str>>,
     /// The command failed.
     failed: Backoff,
@@ -46,8 +46,8 @@ impl FenceRetries {
         });
     }
 
-    fn of(&mut self, see: &See<'_>, addr: &Addr) -> &mut FencePauses {
-        let new = || FencePauses { run_id: see.run_id_here(addr), ..FencePauses::default() };
+    fn of(&mut self, see: &See<'_>, addr: &Addr) -> &mut FenceBackoffs {
+        let new = || FenceBackoffs { run_id: see.run_id_here(addr), ..FenceBackoffs::default() };
         self.0.entry(addr.clone()).or_insert_with(new)
     }
 

@@ -169,7 +169,7 @@ impl Repair {
         if confirmation.is_some_and(|(facts, warnings)| cut_clients(facts, warnings)) {
             plan.note_step("clients_cut", target, None);
         }
-        let (mut entry, mut history) = plan.close_saga(Outcome::Done)?;
+        let (mut entry, mut history) = plan.draft_closed_saga(Outcome::Done)?;
         if let Some((note, bytes)) = written {
             history.add_reason(&note);
             history.bytes_possibly_lost = bytes;
@@ -195,7 +195,7 @@ impl Repair {
         why: &str,
     ) -> Option<(GroupEntry, HistoryEntry)> {
         plan.note_step("failed", target, Some(why.to_owned()));
-        let (mut entry, mut history) = plan.close_saga(Outcome::Failed)?;
+        let (mut entry, mut history) = plan.draft_closed_saga(Outcome::Failed)?;
         if !is_replaced(plan.see, target) {
             self.failures.note(plan.see, target, history.kind, why);
         }

@@ -68,7 +68,7 @@ impl SwitchoverState {
             End::Failed(why) | End::Halted(why) => ("failed", Outcome::Failed, Some(why)),
         };
         plan.note_step(step, &see.record.master, failure.or(self.abort_reason.as_ref()).cloned());
-        let Some((mut entry, mut history)) = plan.close_saga(outcome) else { return };
+        let Some((mut entry, mut history)) = plan.draft_closed_saga(outcome) else { return };
         for why in self.abort_reason.iter().chain(failure) {
             if !history.reason.contains(why) {
                 history.add_reason(why);

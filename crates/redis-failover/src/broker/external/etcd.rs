@@ -333,7 +333,7 @@ impl EtcdSession {
         let written = tokio::select! {
             biased;
             written = self.http.call::<Transaction>("/v3/kv/txn", &body) => written,
-            error = self.server_left(self.http.current()) => Err(error),
+            error = self.wait_for_server_switch(self.http.current()) => Err(error),
         };
         let written = written.map_err(|failed| match failed {
             RequestError::NotSent(why) => NotWritten::Refused(why),
@@ -351,8 +351,8 @@ impl EtcdSession {
         Err(if fence.is_some() && !leads { NotWritten::Fenced } else { NotWritten::Conflict })
     }
 
-    /// Waits until other requests have given up a server. All decisions wait behind a write that still hopes for its answer.
-    async fn server_left(&self, server: usize) -> RequestError {
+    /// Waits until other requests have given up a server. All decisions wait behind an unanswered write.
+    async fn wait_for_server_switch(&self, server: usize) -> RequestError {
         sleep(WRITE_PATIENCE).await;
         while self.http.current() == server {
             sleep(CHECK_INTERVAL).await;

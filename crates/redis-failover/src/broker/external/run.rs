@@ -224,7 +224,7 @@ impl ExternalBroker {
             let state = self.cluster_state();
             (state.leadership(now), state.leading_candidacy().is_some())
         };
-        self.announce(&leadership, served, tasks);
+        self.write_leader_info(&leadership, served, tasks);
         if is_first && !std::mem::replace(&mut served.is_proving, is_first) {
             self.0.renew_now.notify_one();
         }
@@ -243,7 +243,7 @@ impl ExternalBroker {
     }
 
     /// Writes who leads, for people and for tools of the original.
-    fn announce(
+    fn write_leader_info(
         &self,
         leadership: &Leadership,
         served: &mut ServedSession,
@@ -371,7 +371,8 @@ impl ExternalBroker {
     }
 
     fn set_problem(&self, why: &str) {
-        *lock(&self.0.problem) = Some(format!("no node can act without {}: {why}", self.name()));
+        *lock(&self.0.problem) =
+            Some(format!("this node cannot act without {}: {why}", self.name()));
     }
 
     fn report_no_session(&self, lasting: &mut LastingState, why: &str) {

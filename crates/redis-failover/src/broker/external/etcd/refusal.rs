@@ -13,7 +13,7 @@ const NEEDS_LOGIN: [&str; 3] = ["invalid auth token", "auth store is old", "user
 const NEEDS_ANOTHER_SERVER: [&str; 2] = ["no leader", "not supported for learner"];
 const HAS_NO_USERS: &str = "authentication is not enabled";
 const COMPACTED: &str = "has been compacted";
-const NOT_REACHED: &str = "future revision";
+const FUTURE_REVISION: &str = "future revision";
 
 /// A refusal and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,8 +84,8 @@ impl EtcdRefusal {
     }
 
     /// Whether etcd has not reached the requested revision.
-    pub(super) fn is_not_reached(&self) -> bool {
-        self.message.contains(NOT_REACHED)
+    pub(super) fn is_future_revision(&self) -> bool {
+        self.message.contains(FUTURE_REVISION)
     }
 
     /// Whether the login failed only because this etcd has no users.

@@ -79,7 +79,7 @@ impl WatchEnd {
     fn of(failed: RequestError) -> Self {
         match failed {
             RequestError::Refused(refusal) if refusal.is_compacted() => Self::Compacted,
-            RequestError::Refused(refusal) if refusal.is_not_reached() => Self::Reverted,
+            RequestError::Refused(refusal) if refusal.is_future_revision() => Self::Reverted,
             RequestError::Refused(refusal) if refusal.remedy() != Remedy::AskAnother => {
                 Self::Refused(refusal.message)
             }
