@@ -23,6 +23,9 @@ const NODES: usize = 3;
 const FORGOTTEN_AFTER: usize = 1300;
 /// With so many groups, each paused with a reason of 1,000 bytes, a snapshot needs more than one chunk of 1 MB.
 const BALLAST_GROUPS: usize = 1100;
+/// Without optimisation, the first release needs over a second to send a chunk on a slow machine. With the default times it
+/// loses its leadership meanwhile, and begins the snapshot again.
+const SLOW_ELECTIONS: [&str; 2] = ["-raft_election_min_ms=2000", "-raft_election_max_ms=3000"];
 /// A part of the line that a node logs about another one.
 const CANNOT_ENCRYPT: &str = "which cannot encrypt";
 
@@ -46,7 +49,8 @@ fn main() {
     let secret = dir.path().join("secret");
     std::fs::write(&secret, "only the nodes know this").expect("there is room");
     let secret = format!("-cluster_secret_file={}", secret.display());
-    let cluster = start_guard(Cluster::plan(NODES).with_binary(&old), &group, &[&secret]);
+    let args = [secret.as_str(), SLOW_ELECTIONS[0], SLOW_ELECTIONS[1]];
+    let cluster = start_guard(Cluster::plan(NODES).with_binary(&old), &group, &args);
     let (writer, master) = (Writer::start(&group), name.clone());
     let old_keeps_settings =
         cluster.node(0).get(&format!("/v1/groups/{name}/settings")).status == 200;
@@ -65,9 +69,9 @@ fn main() {
     };
     println!("{NODES} nodes of the earlier release");
     upgrade.fail_over();
-    for (binary, release) in [(Daemon::binary(), "this release"), (old, "the earlier release")] {
-        upgrade.replace_all(&binary, release);
-    }
+    upgrade.replace_all(&Daemon::binary(), "this release");
+    upgrade.restart_with_default_elections();
+    upgrade.replace_all(&old, "the earlier release");
     println!("ok: {} failovers", upgrade.failovers);
 }
 
@@ -94,6 +98,17 @@ impl Upgrade {
                 self.check_encryption(node, self.old_encrypts || count + 1 == NODES);
             }
         }
+    }
+
+    /// All nodes need the same times, so they stop together.
+    fn restart_with_default_elections(&mut self) {
+        for node in 0..NODES {
+            assert_eq!(self.cluster.stop(node).code(), Some(0));
+        }
+        self.cluster.unset("-raft_election_min_ms");
+        self.cluster.unset("-raft_election_max_ms");
+        (0..NODES).for_each(|node| self.cluster.start(node));
+        (0..NODES).for_each(|node| self.wait_until_joined(node));
     }
 
     /// Starts a node after it has missed so many decisions that it needs a snapshot.
