@@ -1,6 +1,6 @@
 //! Whether one instance can be promoted, or why not.
 
-use super::link::judge_link;
+use super::link::{IS_SYNCING, judge_link};
 use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::knowledge::amounts::{EMPTY_SHARE, KEYS_MIN, is_copy, is_less, is_negligible};
@@ -20,9 +20,6 @@ pub(crate) const IN_CLUSTER_MODE: &str =
 /// Why a replica that lost its data in a failed copy cannot take over.
 pub(crate) const IS_FLUSHED: &str =
     "is empty: it has deleted its data for a full copy, and did not load that";
-
-pub(super) const IS_SYNCING: &str =
-    "is in the middle of a full synchronisation: its data is old or partial";
 
 /// Whether one instance can be promoted, or why not.
 pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> {

@@ -5,11 +5,13 @@
 
 use std::time::Duration;
 
-use super::judge::IS_SYNCING;
 use crate::addr::Addr;
 use crate::instance::{Facts, Link, Role};
 use crate::knowledge::contest::Contest;
 use crate::time::Time;
+
+pub(super) const IS_SYNCING: &str =
+    "is in the middle of a full synchronisation: its data is old or partial";
 
 /// Whether the link of an instance allows its promotion, or why not.
 pub(super) fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
