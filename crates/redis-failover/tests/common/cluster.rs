@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::child::Owned;
+use super::child::{Owned, kill9_together};
 use super::daemon::{Daemon, Ended, Launch};
 use super::netns::Host;
 use super::node::{Node, name_of};
@@ -364,6 +364,14 @@ impl Cluster {
         let status = self.node_mut(node).wait_for_end(PATIENCE);
         self.bury(node);
         status
+    }
+
+    /// Kills all nodes at the same instant, so that none reacts to the end of another.
+    pub fn kill9_all(&mut self) {
+        kill9_together(&mut self.processes());
+        for node in self.answering() {
+            self.bury(node);
+        }
     }
 
     /// The processes of all running nodes, for faults that affect several at once.

@@ -45,9 +45,7 @@ fn miss_the_death(nodes: usize, how: Nodes) {
         };
     }
     group.master.kill9();
-    wait_until("the replicas have long been without a link", ABSENCE + PATIENCE, || {
-        group.replicas.iter().all(|replica| without_link(replica) >= ABSENCE).then_some(())
-    });
+    wait_until_long_without_link(&Vec::from_iter(&group.replicas));
     match how {
         Nodes::Down => cluster.start_all(),
         Nodes::Stalled => _ = cluster.thaw(0),
@@ -60,6 +58,12 @@ fn miss_the_death(nodes: usize, how: Nodes) {
     group.master.restart();
     wait_until_settled(&cluster, &name, &Vec::from_iter(group.servers()), new);
     assert_eq!(group.server(new).cmd(&["DBSIZE"]), keys);
+}
+
+pub(crate) fn wait_until_long_without_link(replicas: &[&Server]) {
+    wait_until("the replicas have long been without a link", ABSENCE + PATIENCE, || {
+        replicas.iter().all(|replica| without_link(replica) >= ABSENCE).then_some(())
+    });
 }
 
 fn without_link(replica: &Server) -> Duration {

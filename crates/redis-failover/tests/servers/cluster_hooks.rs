@@ -192,12 +192,7 @@ fn a_node_that_finds_no_quorum_after_its_start_says_so() {
     let pager = Webhook::start(OK);
     let (_dir, config) = config_with(&pager);
     let mut cluster = guard(&group, &[&config]);
-    for node in 0..3 {
-        cluster.freeze(node);
-    }
-    for node in 0..3 {
-        cluster.kill9(node);
-    }
+    cluster.kill9_all();
     let before = pager.of_event("quorum_lost").len();
     let started_at = common::now();
     cluster.start(0);

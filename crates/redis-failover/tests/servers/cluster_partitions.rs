@@ -4,6 +4,7 @@
 //! A cut looks like silence, never like a refusal. So every cause here is `unreachable` or
 //! `silent`, and each needs `max_down_time` (1 s) and the agreement of a majority.
 
+mod blackout;
 mod dead_links;
 mod elections;
 mod giving_way;
