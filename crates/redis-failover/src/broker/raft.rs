@@ -28,7 +28,7 @@ mod write;
 
 use std::future::Future;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -116,6 +116,8 @@ struct RaftInner {
     other_cluster: Mutex<Option<(String, Time)>>,
     /// Says that a write does not end.
     disk_problem: Mutex<Option<String>>,
+    /// Says that the file of the store is gone.
+    store_deleted: OnceLock<String>,
     /// What this node waits for, while it is not in a cluster.
     waits_for: Mutex<Option<String>>,
     to_driver: mpsc::Sender<Event>,
@@ -175,6 +177,7 @@ impl RaftBroker {
             contacts: Contacts::default(),
             other_cluster: Mutex::default(),
             disk_problem: Mutex::default(),
+            store_deleted: OnceLock::new(),
             waits_for: Mutex::default(),
             to_driver,
             meta: Mutex::new(meta),
@@ -217,7 +220,7 @@ impl RaftBroker {
             written: store.written(),
             disk_lag: DiskLag::default(),
             incoming: IncomingSnapshot::default(),
-            leads_from_term: Arc::default(),
+            gave_way: Arc::default(),
             abandoned_term: Arc::default(),
             heartbeat: Duration::from_millis(settings.heartbeat_ms),
             election_max: self.election_max(),
@@ -260,6 +263,8 @@ impl RaftBroker {
         self.spawn(async move { this.reconcile_members().await });
         let this = self.clone();
         self.spawn(async move { this.watch_disk().await });
+        let this = self.clone();
+        self.spawn(async move { this.watch_directory().await });
         if !first {
             let this = self.clone();
             self.spawn(async move { this.ask_to_join().await });

@@ -174,7 +174,7 @@ impl MachineState {
         let record = serde_json::from_slice(&record).map_err(|error| {
             format!(
                 "the stored data cannot be read ({error}): it is damaged, or was written by a newer release. Start that \
-                 release, or remove the data directory, and this node gets its data from the other members"
+                 release. If most other members still have their data, you can instead remove the data directory"
             )
         })?;
         let (last, membership) = (covers.last_log_id, covers.last_membership);

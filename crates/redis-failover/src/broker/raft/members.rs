@@ -11,12 +11,14 @@ use std::time::Duration;
 use failover_core::addr::Addr;
 use failover_core::event::RefusalCode;
 use failover_core::node::Token;
+use futures_util::future::join_all;
 use openraft::rt::WatchReceiver;
 use openraft::{ChangeMembers, ServerState};
 use tokio::sync::MutexGuard;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::message::{MemberAnswer, MemberCall};
+use super::bootstrap::HelloAnswer;
+use super::message::{FreshNode, MemberAnswer, MemberCall};
 use super::types::{LogId, MemberId, MemberMetrics, name};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::repeated_message::RepeatedMessage;
@@ -172,24 +174,33 @@ impl RaftBroker {
         }
     }
 
-    /// Configured nodes that are not members yet and can be added.
-    async fn newcomers(&self, running: &RunningRaft) -> Vec<Addr> {
-        let mut newcomers = Vec::new();
-        for addr in &self.0.settings.cluster {
-            if running.members_at(addr).is_empty()
-                && let Ok(MemberAnswer::Fresh(_)) =
-                    self.call(addr, &MemberCall::Hello, ANSWER_TIMEOUT).await
-            {
-                newcomers.push(addr.clone());
-            }
-        }
-        newcomers
+    /// Nodes without a record that have to be invited, each with the members at its address: configured nodes, and members
+    /// that have lost their store and cannot ask to join, because their `raft_cluster` names no member that runs.
+    async fn newcomers(&self, running: &RunningRaft) -> Vec<(Addr, BTreeSet<MemberId>)> {
+        let members_that = |answer: bool| -> BTreeSet<Addr> {
+            let members = self.members().into_iter().filter(|one| one.reachable == answer);
+            members.filter_map(|one| one.addr).collect()
+        };
+        let (reached, silent) = (members_that(true), members_that(false));
+        let configured = &self.0.settings.cluster;
+        let outside = configured.iter().filter(|addr| running.members_at(addr).is_empty());
+        let asked = outside.chain(silent.difference(&reached));
+        let answers = join_all(asked.map(|addr| self.hello(addr, ANSWER_TIMEOUT))).await;
+        let newcomer = |(addr, answer)| {
+            let HelloAnswer::Fresh(FreshNode { list, .. }) = answer else { return None };
+            let ids = running.members_at(&addr);
+            let joins_by_itself = list.iter().any(|addr| reached.contains(addr));
+            // A member may also have been removed while it was asked.
+            let is_due = if ids.is_empty() { configured.contains(&addr) } else { !joins_by_itself };
+            is_due.then_some((addr, ids))
+        };
+        answers.into_iter().flatten().filter_map(newcomer).collect()
     }
 
     async fn reconcile_once(
         &self,
         running: &RunningRaft,
-        newcomers: Vec<Addr>,
+        newcomers: Vec<(Addr, BTreeSet<MemberId>)>,
     ) -> Result<(), NotChanged> {
         let (joint, learner) = running.unfinished_change();
         if joint {
@@ -198,11 +209,16 @@ impl RaftBroker {
         if let Some((id, addr)) = learner {
             return running.promote(id, &addr, BTreeSet::new()).await;
         }
-        for addr in newcomers {
-            if running.members_at(&addr).is_empty() {
-                tracing::info!("{addr} is in raft_cluster and not a member: adding it");
-                self.invite(running, &addr, BTreeSet::new()).await?;
+        for (addr, ids) in newcomers {
+            // A request may have changed the members since the node was asked.
+            if running.members_at(&addr) != ids {
+                continue;
             }
+            match ids.is_empty() {
+                true => tracing::info!("{addr} is in raft_cluster and not a member: adding it"),
+                false => tracing::info!("the member {addr} has no stored data: adding it again"),
+            }
+            self.invite(running, &addr, ids).await?;
         }
         Ok(())
     }

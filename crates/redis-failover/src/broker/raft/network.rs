@@ -33,6 +33,10 @@ const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// How long refusals must go on before they are logged. A node that joins refuses messages until it has its new id.
 const REFUSAL_LOG_DELAY: Duration = Duration::from_secs(3);
 
+/// For how many election time-outs a leader that gives way is silent. If it is still the leader then, no other node could be
+/// elected, for example because only this one has the last entry. It learns of their terms only by sending again.
+const GIVE_WAY_ELECTIONS: u32 = 10;
+
 /// The time of the last contact with each member.
 #[derive(Clone, Default)]
 pub(crate) struct Contacts(Arc<Mutex<LastContacts>>);
@@ -48,7 +52,7 @@ struct LastContacts {
     refusal_due_at: Time,
 }
 
-/// Bounds memory use. It is larger than the number of members that a cluster has over its lifetime.
+/// Bounds memory use. A node without a persistent directory is a new member after each start.
 const CONTACTS_MAX: usize = 256;
 
 impl Contacts {
@@ -86,8 +90,11 @@ impl Contacts {
 
     fn record_contact(&self, member: MemberId, at: Time) {
         let mut heard = lock(&self.0);
-        if heard.members.len() < CONTACTS_MAX || heard.members.contains_key(&member) {
-            heard.members.insert(member, at);
+        heard.members.insert(member, at);
+        if heard.members.len() > CONTACTS_MAX
+            && let Some((&oldest, _)) = heard.members.iter().min_by_key(|(_, at)| **at)
+        {
+            heard.members.remove(&oldest);
         }
     }
 
@@ -110,8 +117,8 @@ pub(crate) struct Network {
     pub(crate) written: Written,
     pub(crate) disk_lag: DiskLag,
     pub(crate) incoming: IncomingSnapshot,
-    /// This node has given way in the terms before this one.
-    pub(crate) leads_from_term: Arc<AtomicU64>,
+    /// The last term in which this node gave way, and until when it is silent.
+    pub(crate) gave_way: Arc<Mutex<(u64, Time)>>,
     /// See [`Self::abandon`]. 0 for none.
     pub(crate) abandoned_term: Arc<AtomicU64>,
     /// The interval between heartbeats.
@@ -146,7 +153,9 @@ impl Network {
 
     /// Falls silent as the leader of this term, so that the others elect another one.
     pub(super) fn give_way(&self, term: u64) {
-        self.leads_from_term.fetch_max(term + 1, Ordering::Relaxed);
+        let until = self.clock.now() + self.election_max * GIVE_WAY_ELECTIONS;
+        let mut gave_way = lock(&self.gave_way);
+        *gave_way = (*gave_way).max((term, until));
     }
 
     /// Ignores the leader of this term while it has no majority. Its heartbeats would keep this member from voting, and the
@@ -157,13 +166,16 @@ impl Network {
 
     /// Whether this leader has given way. It does so if its disk holds up the others, and they could continue without it.
     fn gives_way(&self, term: u64) -> bool {
-        if term < self.leads_from_term.load(Ordering::Relaxed) {
+        let (silent_term, until) = *lock(&self.gave_way);
+        if term <= silent_term && self.clock.now() < until {
             return true;
         }
         let written = *self.written.borrow();
         let is_slow = self.lease.is_majority(&self.disk_lag.far_ahead(self.clock.now(), written));
         if is_slow {
             self.give_way(term);
+        }
+        if is_slow && term > silent_term {
             tracing::warn!(
                 "another node has to lead, because the disk of this one (raft_data_dir) is far slower than theirs"
             );
@@ -212,24 +224,25 @@ impl Network {
                 let keeps_ms = u64::try_from(self.election_max.as_millis()).unwrap_or(u64::MAX);
                 RaftReply::Append { reply, keeps_ms }
             }
-            Rpc::PreVote | Rpc::Vote(_) if !is_known_member(raft, from) => {
-                return Err(format!(
-                    "{from} is not a member: it was removed or replaced, or has not been added yet; if it has an outdated \
-                     raft_data_dir, stop it, empty that, and start it again"
-                ));
-            }
             Rpc::PreVote => {
                 let is_recent = |at| self.clock.now().since(at) < self.election_max;
-                RaftReply::PreVote {
-                    has_leader: self.contacts.last_leader_contact().is_some_and(is_recent),
+                let has_leader = self.contacts.last_leader_contact().is_some_and(is_recent);
+                if has_leader {
+                    check_member(raft, from)?;
                 }
-            }
-            // openraft has a lease too, but that does not count all heartbeats and may end before this one.
-            Rpc::Vote(_) if self.lease.is_valid(self.clock.now()) => {
-                let vote = raft.metrics().borrow_watched().vote;
-                RaftReply::Vote(VoteResponse { vote, vote_granted: false, last_log_id: None })
+                RaftReply::PreVote { has_leader }
             }
             Rpc::Vote(mut request) => {
+                // A candidate with a newer log may have been added while this node was away.
+                if request.last_log_id <= *self.written.borrow() {
+                    check_member(raft, from)?;
+                }
+                // openraft has a lease too, but that does not count all heartbeats and may end before this one.
+                if self.lease.is_valid(self.clock.now()) {
+                    let vote = raft.metrics().borrow_watched().vote;
+                    let refusal = VoteResponse { vote, vote_granted: false, last_log_id: None };
+                    return Ok(RaftReply::Vote(refusal));
+                }
                 if self.leaves_cluster_to(raft, from) {
                     request.last_log_id = Some(LogId::new(request.vote.leader_id, 0));
                 }
@@ -243,10 +256,31 @@ impl Network {
     }
 }
 
-/// Whether this is a member, as far as is known here. A node that knows no member yet accepts every sender.
-fn is_known_member(raft: &Raft, member: MemberId) -> bool {
+/// Refuses a sender that is not a member, as far as is known here. A node that knows no member yet accepts every sender.
+fn check_member(raft: &Raft, sender: MemberId) -> Result<(), String> {
     let metrics = raft.metrics();
     let seen = metrics.borrow_watched();
     let mut members = seen.membership_config.nodes().peekable();
-    members.peek().is_none() || members.any(|(id, _)| *id == member)
+    if members.peek().is_none() || members.any(|(id, _)| *id == sender) {
+        return Ok(());
+    }
+    Err(format!(
+        "{sender} is not a member: it was removed or replaced, or has not been added yet; if it has an outdated \
+         raft_data_dir, stop it, empty that, and start it again"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_contact_makes_room_for_a_new_member() {
+        let contacts = Contacts::default();
+        for id in (0..300).rev() {
+            contacts.record_contact(id.into(), Time::from_millis(1000 - id));
+        }
+        let known = [0, 255, 256].map(|id| contacts.last(MemberId::from(id)).is_some());
+        assert_eq!(known, [true, true, false]);
+    }
 }

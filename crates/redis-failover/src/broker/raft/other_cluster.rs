@@ -27,18 +27,23 @@ impl RaftBroker {
         let configured = self.0.settings.cluster.iter().filter(|addr| *addr != self.addr());
         let asked = configured.filter(|addr| is_refused || running.members_at(addr).is_empty());
         let answers = join_all(asked.map(|addr| self.hello(addr, HELLO_TIMEOUT))).await;
-        let is_other = |answer: &HelloAnswer| match answer {
-            HelloAnswer::Member(about) => about.cluster.id != running.network.cluster,
-            HelloAnswer::Fresh(_) => false,
-        };
-        let others = answers.into_iter().flatten().filter(|(_, answer)| is_other(answer));
-        let others: Vec<_> = others.map(|(addr, _)| addr).collect();
-        let why = (!others.is_empty()).then(|| {
-            format!(
-                "raft_cluster names nodes of another cluster ({}), and both clusters may act on the same groups: stop \
-                 the nodes of one, empty their raft_data_dir, and start them again while the other one runs",
-                format_addrs(&others)
-            )
+        let others = answers.into_iter().flatten().filter_map(|(addr, answer)| match answer {
+            HelloAnswer::Member(about) if about.cluster.id != running.network.cluster => {
+                Some((addr, !about.members.is_empty()))
+            }
+            HelloAnswer::Member(_) | HelloAnswer::Fresh(_) => None,
+        });
+        let (others, have_record): (Vec<_>, Vec<_>) = others.unzip();
+        let names = format_addrs(&others);
+        let why = (!others.is_empty()).then(|| match have_record.contains(&true) {
+            true => format!(
+                "raft_cluster names nodes of another cluster ({names}), and both clusters may act on the same groups: stop \
+                 the nodes of one, empty their raft_data_dir, and start them again while the other one runs"
+            ),
+            false => format!(
+                "raft_cluster names nodes that wait for another cluster and have no record ({names}): stop them, empty \
+                 their raft_data_dir, and start them again"
+            ),
         });
         if let Some(why) = &why {
             said.log(why.clone(), now);

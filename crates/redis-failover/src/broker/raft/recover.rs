@@ -36,6 +36,9 @@ impl RaftBroker {
         let (replayed, list) = (replay(&store)?, self.0.settings.initial_members());
         let saved = &replayed.membership;
         let unlisted = unlisted_voters(saved, &list);
+        if unlisted.is_empty() {
+            return Ok(());
+        }
         let runs = join_all(unlisted.iter().map(|(id, addr)| self.is_running(*id, addr))).await;
         if runs.into_iter().filter(|runs| *runs).count() * 2 > saved.voter_ids().count() {
             tracing::warn!(
@@ -45,10 +48,49 @@ impl RaftBroker {
             );
             return Ok(());
         }
+        let mut members = self.running_survivors(&list).await?;
         let mut meta = self.meta();
-        recover(&store, replayed, &mut meta, &list).await?;
+        members.insert(meta.addr.clone(), meta.id);
+        for (id, addr) in voters(saved).filter(|(_, addr)| list.contains(addr)) {
+            members.entry(addr.clone()).or_insert(id);
+        }
+        tracing::warn!(
+            groups = replayed.all.len(),
+            "raft_cluster_state = new: the record is kept, {} are cut off, and the members are {} now",
+            format_addrs(unlisted.into_values()),
+            format_addrs(members.keys()),
+        );
+        let members = members.into_iter().map(|(addr, id)| (id, RaftMember { addr })).collect();
+        recover(&store, replayed, &mut meta, &list, members).await?;
         *lock(&self.0.meta) = meta;
         Ok(())
+    }
+
+    /// The other listed nodes that answer as members. This node may have been away when they were added.
+    ///
+    /// # Errors
+    /// If one of them has gone on without this node, which may have the newer record.
+    async fn running_survivors(&self, list: &[Addr]) -> Result<BTreeMap<Addr, MemberId>, String> {
+        let Meta { id: own, addr: own_addr, cluster, .. } = self.meta();
+        let old = cluster.ok_or("this node has no cluster")?.id;
+        let next = next_id(old, list);
+        let others = list.iter().filter(|addr| **addr != own_addr);
+        let answers = join_all(others.map(|addr| self.hello(addr, ANSWER_TIMEOUT))).await;
+        let mut survivors = BTreeMap::new();
+        for (addr, answer) in answers.into_iter().flatten() {
+            let HelloAnswer::Member(about) = answer else { continue };
+            if about.cluster.id == next && about.members.iter().all(|(id, _)| *id != own) {
+                return Err(format!(
+                    "{addr} has recovered the cluster without this node, which it did not know as a member, so the record \
+                     of this node may be newer. To keep that, stop {addr}, empty its raft_data_dir, and recover with this \
+                     node as the only survivor. To keep the record of {addr}, empty the raft_data_dir of this node"
+                ));
+            }
+            if [old, next].contains(&about.cluster.id) {
+                survivors.insert(addr, about.id);
+            }
+        }
+        Ok(survivors)
     }
 
     /// Whether a node answers as this member of this cluster.
@@ -73,40 +115,27 @@ impl RaftBroker {
     }
 }
 
+fn voters(members: &StoredMembership) -> impl Iterator<Item = (MemberId, &Addr)> {
+    members.voter_ids().filter_map(|id| Some((id, &members.membership().get_node(&id)?.addr)))
+}
+
 fn unlisted_voters<'a>(
     members: &'a StoredMembership,
     list: &[Addr],
 ) -> BTreeMap<MemberId, &'a Addr> {
-    let with_addr = |id| Some((id, &members.membership().get_node(&id)?.addr));
-    members.voter_ids().filter_map(with_addr).filter(|(_, addr)| !list.contains(addr)).collect()
+    voters(members).filter(|(_, addr)| !list.contains(addr)).collect()
 }
 
-/// Removes all members that are not in the list. Does nothing if there are none.
+/// Rewrites the store for a new cluster of these members.
 async fn recover(
     store: &Store,
     replayed: ReplayedStore,
     meta: &mut Meta,
     list: &[Addr],
+    members: BTreeMap<MemberId, RaftMember>,
 ) -> Result<(), String> {
-    let ReplayedStore { record, last, mut rest, all, membership: saved } = replayed;
+    let ReplayedStore { record, last, mut rest, .. } = replayed;
     let Some(cluster) = &mut meta.cluster else { return Ok(()) };
-    let cut_off = unlisted_voters(&saved, list);
-    if cut_off.is_empty() {
-        return Ok(());
-    }
-    let mut members: BTreeMap<MemberId, RaftMember> = saved
-        .voter_ids()
-        .filter(|id| !cut_off.contains_key(id))
-        .filter_map(|id| Some((id, saved.membership().get_node(&id)?.clone())))
-        .collect();
-    members.insert(meta.id, RaftMember { addr: meta.addr.clone() });
-    tracing::warn!(
-        groups = all.len(),
-        "raft_cluster_state = new: the record is kept, {} are cut off, and the members are {} now",
-        format_addrs(cut_off.into_values()),
-        format_addrs(members.values().map(|member| &member.addr)),
-    );
-
     cluster.id = next_id(cluster.id, list);
     // The new cluster has no other founders.
     cluster.founders.clear();

@@ -5,9 +5,10 @@ use std::time::Duration;
 use failover_core::addr::Addr;
 use failover_core::node::Token;
 use openraft::rt::WatchReceiver;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::{RaftBroker, RunningRaft, lock};
+use super::{RaftBroker, RunningRaft, lock, store};
 
 /// Older refusals are ignored.
 const REFUSED_AGE_MAX: Duration = Duration::from_secs(2);
@@ -87,9 +88,28 @@ impl RaftBroker {
         }
     }
 
+    /// Reports a store that was deleted. Writes to its open file still succeed.
+    pub(super) async fn watch_directory(&self) {
+        loop {
+            sleep(DISK_CHECK_INTERVAL).await;
+            let dir = self.0.settings.data_dir.clone();
+            if spawn_blocking(move || store::is_deleted(&dir)).await.unwrap_or(false) {
+                break;
+            }
+        }
+        let why = format!(
+            "the content of {} (raft_data_dir) was deleted, so this node loses its record when it stops. Restart it with an \
+             empty directory; if it is the only member, add another one first",
+            self.0.settings.data_dir.display()
+        );
+        tracing::error!("{why}");
+        let _ = self.0.store_deleted.set(why);
+    }
+
     /// Why this node cannot work as a member, or is not one cluster with the others: a sentence.
     pub(crate) fn problem(&self) -> Option<String> {
-        if let Some(why) = lock(&self.0.disk_problem).clone() {
+        let hangs = lock(&self.0.disk_problem).clone();
+        if let Some(why) = hangs.or_else(|| self.0.store_deleted.get().cloned()) {
             return Some(why);
         }
         if self.age().is_some_and(|age| age < REFUSED_AGE_MAX) {

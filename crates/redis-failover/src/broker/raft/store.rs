@@ -21,7 +21,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogIdOptionExt, LogState, RaftLogReader};
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub(crate) use disk::{Founder, Meta, OpenError, StoredCluster};
+pub(crate) use disk::{Founder, Meta, OpenError, StoredCluster, exists, is_deleted};
 use file::StoreFile;
 pub(crate) use writer::DiskFailure;
 use writer::{DiskWriter, JOBS_MAX, OnWritten, WriteJob, Writes};
@@ -31,11 +31,6 @@ use crate::mutex::lock;
 
 /// Maximum total size in bytes of entries that are sent to a follower at once, unless one entry alone is larger.
 const SENT_BYTES_MAX: usize = 1 << 20;
-
-/// Whether a directory has, or had, a store.
-pub(crate) fn exists(dir: &Path) -> bool {
-    disk::exists(dir)
-}
 
 /// The store, as Raft and the state machine use it.
 #[derive(Clone)]

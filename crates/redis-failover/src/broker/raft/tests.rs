@@ -2,6 +2,7 @@
 
 mod backups;
 mod founders;
+mod giving_way;
 mod long_entries;
 mod membership;
 mod rivals;

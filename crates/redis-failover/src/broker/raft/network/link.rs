@@ -302,7 +302,7 @@ mod tests {
             written,
             disk_lag: DiskLag::default(),
             incoming: IncomingSnapshot::default(),
-            leads_from_term: Arc::default(),
+            gave_way: Arc::default(),
             abandoned_term: Arc::default(),
             heartbeat: Duration::from_millis(10),
             election_max: ELECTION_MAX,

@@ -103,8 +103,13 @@ pub(super) fn to_bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
 }
 
 /// Whether a directory has a store, or had one that is lost.
-pub(super) fn exists(dir: &Path) -> bool {
+pub(crate) fn exists(dir: &Path) -> bool {
     dir.join(STORE_FILE).exists() || dir.join(MARKER_FILE).exists()
+}
+
+/// Whether the file of the store is certainly missing.
+pub(crate) fn is_deleted(dir: &Path) -> bool {
+    matches!(dir.join(STORE_FILE).try_exists(), Ok(false))
 }
 
 /// Opens the store in this directory, or creates it if there never was one.
@@ -266,8 +271,9 @@ impl StoreFiles<'_> {
     fn damaged(&self, why: &str) -> OpenError {
         let (path, dir) = (self.path.display(), self.dir.display());
         OpenError(format!(
-            "{path} is damaged ({why}), and a member that has lost its votes must not continue: remove the directory {dir}, \
-             and this node gets its data from the other members"
+            "{path} is damaged ({why}), and a member that has lost its votes must not continue: if most other members \
+             still have their data, remove the directory {dir}, and this node gets it from them; otherwise see \"Backups\" \
+             in docs/cluster.md"
         ))
     }
 
@@ -275,8 +281,8 @@ impl StoreFiles<'_> {
         let (path, dir) = (self.path.display(), self.dir.display());
         OpenError(format!(
             "{path} is missing, although {MARKER_FILE} beside it shows that it existed, and a member that has lost its \
-             votes must not continue: restore the file, or remove the directory {dir}, and this node gets its data from the \
-             other members"
+             votes must not continue: restore the file. If most other members still have their data, you can instead \
+             remove the directory {dir}, and this node gets it from them"
         ))
     }
 

@@ -1,4 +1,4 @@
-//! A follower starts with an older copy of its directory, and so without entries that it has acknowledged.
+//! A directory is deleted, or replaced by an older copy that lacks entries which its node has acknowledged.
 
 use std::fs;
 
@@ -26,6 +26,19 @@ async fn restore_a_follower_after(entries: u64) {
     nodes.remove(usize::from(leader(&nodes) == Some(0))).end().await;
     agree(&mut nodes, &[change("fourth", 0)]).await;
     until("both have the same", &mut nodes, |nodes| nodes[0].record == nodes[1].record).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_that_is_deleted_under_a_running_node_is_reported() {
+    let dir = TempDir::new().expect("directory");
+    let addrs = addrs(1);
+    let mut nodes = cluster(&addrs, &dir).await;
+    until("it leads", &mut nodes, settled).await;
+    wipe(&addrs[0], &dir);
+    until("it says so", &mut nodes, |nodes| {
+        nodes[0].broker.problem().is_some_and(|why| why.contains("was deleted"))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

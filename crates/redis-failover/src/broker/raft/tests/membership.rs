@@ -89,6 +89,57 @@ async fn the_leader_can_remove_itself() {
     until("it does not lead", &mut removed, |nodes| nodes[0].leadership == Leadership::None).await;
 }
 
+/// Two of three members are left, and the one that was away has never heard of the other.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_missed_a_replacement_votes_for_the_new_member() {
+    let dir = TempDir::new().expect("directory");
+    let addrs = addrs(4);
+    let [away, new] = miss_a_replacement(&addrs, &dir).await;
+    let mut nodes = Vec::new();
+    for addr in [&away, &new] {
+        nodes.push(start(settings(addr, &addrs[..3], &dir)).await);
+    }
+    until("one leads, and both have everything", &mut nodes, |nodes| {
+        settled(nodes) && nodes.iter().all(|node| node.record.len() == 2)
+    })
+    .await;
+}
+
+/// Replaces a member and adds a group while another member is away. Then all nodes end. Returns the addresses of that member
+/// and of the new one.
+pub(super) async fn miss_a_replacement(addrs: &[Addr], dir: &TempDir) -> [Addr; 2] {
+    let mut nodes = patient_three(addrs, dir).await;
+    let away = nodes.remove((leader(&nodes).expect("leader") + 1) % 3);
+    let away_addr = away.addr().clone();
+    away.end().await;
+    let at = leader(&nodes).expect("leader");
+    nodes.push(start(patient(&addrs[3], &addrs[..3], dir)).await);
+    assert_eq!(nodes[at].broker.add(&addrs[3], Some(nodes[1 - at].addr())).await, Ok(()));
+    nodes.remove(1 - at).end().await;
+    agree(&mut nodes, &[change("second", 0)]).await;
+    until("both have it", &mut nodes, |nodes| nodes.iter().all(|node| node.record.len() == 2))
+        .await;
+    for node in nodes {
+        node.end().await;
+    }
+    [away_addr, addrs[3].clone()]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_emptied_member_whose_list_names_no_running_member_is_added_again() {
+    let dir = TempDir::new().expect("directory");
+    let addrs = addrs(4);
+    let mut nodes = patient_three(&addrs, &dir).await;
+    for _ in 0..3 {
+        let lost = nodes.remove((leader(&nodes).expect("leader") + 1) % 3);
+        let addr = lost.addr().clone();
+        lost.end().await;
+        wipe(&addr, &dir);
+        nodes.push(start(patient(&addr, &addrs[3..], &dir)).await);
+        until("it is taken in again", &mut nodes, |nodes| whole(nodes, 1)).await;
+    }
+}
+
 /// Such a change can be neither completed nor taken back, and nothing else is agreed meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_is_not_removed_if_the_rest_would_lack_a_majority() {

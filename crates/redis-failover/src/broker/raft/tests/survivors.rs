@@ -10,6 +10,7 @@ use super::super::store::Opened;
 use super::super::types::{
     Batch, Changes, LogEntry, Membership, Proposal, RaftMember, Vote, log_id,
 };
+use super::membership::miss_a_replacement;
 use super::*;
 
 /// Writes the store of one of five members. Each log entry is given as a group, a term and a leader.
@@ -103,4 +104,63 @@ async fn a_leader_that_lost_its_majority_tells_an_empty_node_what_to_do() {
         matches!(&answer, MemberAnswer::Refused(why) if why.contains("losing a majority")),
         "{answer:?}"
     );
+}
+
+fn survivor(addr: &Addr, list: &[Addr], dir: &TempDir) -> RaftSettings {
+    RaftSettings { removes_unlisted_members: true, ..settings(addr, list, dir) }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_survivor_that_missed_a_replacement_takes_in_the_running_new_member() {
+    let dir = TempDir::new().expect("directory");
+    let left = miss_a_replacement(&addrs(4), &dir).await;
+    let mut nodes = Vec::new();
+    for addr in left.iter().rev() {
+        nodes.push(start(survivor(addr, &left, &dir)).await);
+    }
+    until("both have the newer record", &mut nodes, |nodes| whole(nodes, 2)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_survivor_that_the_other_went_on_without_keeps_its_record_and_says_what_to_do() {
+    let dir = TempDir::new().expect("directory");
+    let left @ [away, new] = &miss_a_replacement(&addrs(4), &dir).await;
+    let mut nodes = vec![start(survivor(away, left, &dir)).await];
+    until("it leads alone", &mut nodes, |nodes| whole(nodes, 1)).await;
+    let clock = Clock::start();
+    let peers = Peers::new(new.clone(), None, Resolver::new(), clock);
+    let started = RaftBroker::start(survivor(new, left, &dir), peers, clock).await;
+    let why = started.expect_err("it would be told to empty its directory");
+    assert!(why.contains(&format!("stop {away}, empty its raft_data_dir")), "{why}");
+
+    nodes.remove(0).end().await;
+    wipe(away, &dir);
+    nodes.push(start(survivor(new, &left[1..], &dir)).await);
+    until("it leads with its record", &mut nodes, |nodes| whole(nodes, 2)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_without_a_record_are_named_as_the_ones_to_empty() {
+    let dir = TempDir::new().expect("directory");
+    let addrs = addrs(3);
+    let mut nodes = three(&addrs, &dir).await;
+    for lost in nodes.split_off(1) {
+        let addr = lost.addr().clone();
+        lost.end().await;
+        wipe(&addr, &dir);
+    }
+    until("it has no leader", &mut nodes, |nodes| nodes[0].leadership == Leadership::None).await;
+    let mut emptied = vec![start(settings(&addrs[1], &addrs, &dir)).await];
+    until("it waits for a leader", &mut emptied, |nodes| nodes[0].broker.running().is_some()).await;
+    for settings in [survivor(&addrs[0], &addrs[..1], &dir), settings(&addrs[0], &addrs, &dir)] {
+        nodes.remove(0).end().await;
+        nodes.push(start(settings).await);
+    }
+    until("it names the other node", &mut nodes, |nodes| {
+        nodes[0]
+            .broker
+            .problem()
+            .is_some_and(|why| why.contains(&format!("have no record ({})", addrs[1])))
+    })
+    .await;
 }
