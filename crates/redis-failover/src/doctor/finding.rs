@@ -43,6 +43,7 @@ pub(crate) enum Code {
     NotEligible,
     InstancesOnOneHost,
     ChainedReplica,
+    UnknownInstance,
     NoAnswer,
     NoNewConnections,
     DistantServer,

@@ -39,7 +39,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 43] = [
+const RULES: [DoctorRule; 44] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -53,6 +53,7 @@ const RULES: [DoctorRule; 43] = [
     candidates::not_eligible,
     candidates::number,
     candidates::one_host,
+    candidates::unknown_instance,
     candidates::unmonitored,
     candidates::unsupported,
     data::config_file,

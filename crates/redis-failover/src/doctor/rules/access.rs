@@ -194,8 +194,8 @@ pub(super) fn login(case: &Case<'_>) -> Vec<Finding> {
             format!(
                 "{addr} refuses the login of redis-failover ({words}): it can be neither monitored nor promoted"
             ),
-            "set redis_user and the password (redis_password_file) of the group to those that all its servers accept, and \
-             restart the nodes",
+            "set redis_user and the password (redis_password_file) of the group to those that all its servers accept. \
+             Then reload the nodes, or restart them if more than the password has changed",
         ))
     })
 }

@@ -1,7 +1,7 @@
 //! Which replicas could be promoted, and which could not.
 
 use failover_core::addr::Addr;
-use failover_core::policy::AcrossLocations;
+use failover_core::policy::{AcrossLocations, InstancePolicy};
 use failover_core::record::Rule;
 use failover_core::view::InstanceView;
 
@@ -57,6 +57,34 @@ fn is_excluded_by_location(case: &Case<'_>, instance: &InstanceView) -> bool {
         AcrossLocations::Allow | AcrossLocations::Last => false,
     };
     denied && here.is_some() && instance.location.is_some() && instance.location.as_deref() != here
+}
+
+/// With a mistake in the address of a `[[group.instance]]`, a server that must not be promoted has no rule.
+pub(super) fn unknown_instance(case: &Case<'_>) -> Vec<Finding> {
+    let configured = &case.policy.instances;
+    let applies = |addr: &Addr, set: &InstancePolicy| {
+        // The address may be another name of an instance, which then shows the settings.
+        let shows_it = |one: &InstanceView| {
+            !configured.contains_key(&one.addr)
+                && set.rule.is_none_or(|rule| one.rule == Some(rule.name()))
+                && set.priority.is_none_or(|priority| one.priority == Some(priority))
+                && set.location == one.location
+        };
+        case.group.instances.iter().any(|one| one.addr == *addr || shows_it(one))
+    };
+    let unused = configured.iter().filter(|(addr, set)| !applies(addr, set));
+    let finding = |(addr, _)| {
+        Finding::new(
+            FindingSeverity::Warning,
+            Code::UnknownInstance,
+            None,
+            format!(
+                "[[group.instance]] names {addr}, which is no server of the group: its settings have no effect"
+            ),
+            "correct the address in the configuration file, or remove the section, and reload the nodes",
+        )
+    };
+    unused.map(finding).collect()
 }
 
 pub(super) fn none_eligible(case: &Case<'_>) -> Vec<Finding> {

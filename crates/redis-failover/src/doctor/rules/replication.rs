@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use failover_core::view::State;
+
 use super::super::answers::{Answers, is_at_least};
 use super::super::finding::{Code, Finding, FindingSeverity};
 use super::super::parameter::Parameter;
@@ -164,22 +166,22 @@ pub(super) fn min_replicas(case: &Case<'_>) -> Vec<Finding> {
         // In this case the program manages the setting itself.
         return Vec::new();
     }
-    let replicas = u64::try_from(case.replicas().count()).unwrap_or(u64::MAX);
     case.each(|addr, answers| {
         let wanted = answers.number(Parameter::MinReplicas)?;
         if wanted == 0 || answers.number(Parameter::MinReplicasMaxLag) == Some(0) {
             return None;
         }
         let is_master = case.is_master(addr);
-        let left = if is_master { replicas } else { replicas.saturating_sub(1) };
+        let others = case.replicas().filter(|one| one.addr != *addr && one.state != State::Down);
+        let left = u64::try_from(others.count()).unwrap_or(u64::MAX);
         if wanted <= left || is_excluded(case, addr) {
             return None;
         }
         let name = answers.name(Parameter::MinReplicas);
         let when = if is_master {
-            "the number of replicas in the group is".to_owned()
+            "the number of its running replicas is".to_owned()
         } else {
-            "after a failover to it, and until the old master is back, the number of its replicas is"
+            "after a failover to it, and until the old master is back, the number of its running replicas is"
                 .to_owned()
         };
         Some(Finding::error(

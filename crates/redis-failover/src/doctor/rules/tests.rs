@@ -5,7 +5,7 @@ use std::time::Duration;
 use failover_core::event::Health;
 use failover_core::instance::{Facts, Flavor, Link, Role};
 use failover_core::node::{GroupName, NodeId};
-use failover_core::policy::{AcrossLocations, Policy};
+use failover_core::policy::{AcrossLocations, InstancePolicy, Policy};
 use failover_core::time::Time;
 use failover_core::view::{
     DiagnosisView, FencingView, GroupView, How, InstanceView, NodeView, State, StatusView,
@@ -385,6 +385,26 @@ fn min_replicas_set_by_fencing_is_not_reported() {
     ward.group.fencing = FencingView { mode: "none", min_replicas: None };
     ward.set_for_all(Parameter::MinReplicasMaxLag, "0");
     assert_eq!(ward.codes(), [], "a lag of 0 switches it off");
+}
+
+#[test]
+fn settings_for_an_address_that_no_server_has_are_reported() {
+    let mut ward = TestGroup::healthy();
+    let set = InstancePolicy { priority: Some(7), location: None, rule: None };
+    ward.policy.instances.insert(addr("10.0.0.2:11"), set);
+    ward.assert_only(Code::UnknownInstance, FindingSeverity::Warning, None);
+    ward.group.instances[1].priority = Some(7);
+    assert_eq!(ward.codes(), [], "it is another name of that server");
+}
+
+#[test]
+fn a_dead_replica_does_not_count_for_min_replicas() {
+    let mut ward = TestGroup::healthy();
+    ward.set_for_all(Parameter::MinReplicas, "1");
+    assert_eq!(ward.codes(), []);
+    ward.group.instances[2].state = State::Down;
+    let survivor = Some("10.0.0.2:1".to_owned());
+    assert!(ward.codes().contains(&(Code::MinReplicasTooHigh, FindingSeverity::Error, survivor)));
 }
 
 #[test]
