@@ -159,6 +159,19 @@ test('a plan is not carried out if the master changed before it was confirmed', 
   assert.equal(await masterOf(node, 'cache'), to);
 });
 
+test('a failed change does not claim to know the master', async () => {
+  const node = await guard({ cache: await rig.group(1) });
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/cache`);
+  await page.getByRole('button', { name: 'Switch over…' }).click();
+  const act = dialog(page).getByRole('button', { name: 'Switch over to' });
+  await act.waitFor();
+  await page.route('**/switchover', (route) => route.fulfill({ json: { outcome: 'failed', reason: 'both are replicas' } }));
+  await act.click();
+  await dialog(page).getByText('The change failed. Check in the history').waitFor();
+  await dialog(page).getByText('both are replicas').waitFor();
+});
+
 test('a change that was sent cannot be cancelled, and may have happened if a proxy gives up', async () => {
   const node = await guard({ cache: await rig.group(1) });
   const page = await rig.window();

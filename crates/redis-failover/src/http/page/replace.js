@@ -49,7 +49,13 @@ async function prepare(group, kind, wish, verb) {
 }
 
 function ended({ outcome, reason, old_master, new_master, write_gap_ms, bytes_possibly_lost, warnings }, group, shown) {
-  if (outcome !== 'done') return { sentence: `${new_master} is the master: the change was ${outcome}.`, warnings: [reason] };
+  if (outcome === 'undone' || outcome === 'vetoed') {
+    return { sentence: `${new_master} is the master: the change was ${outcome}.`, warnings: [reason] };
+  }
+  if (outcome !== 'done') {
+    const what = outcome === 'failed' ? 'The change failed' : 'The change has not ended yet';
+    return { sentence: `${what}. Check in the history which server is the master.`, warnings: [reason].filter(Boolean) };
+  }
   const gap = write_gap_ms === null ? '' : ` Clients could not write for ${exact(write_gap_ms)} ms.`;
   const lost = bytes_possibly_lost ? [`at least ${size(bytes_possibly_lost, group.flavor)} of writes are lost`] : [];
   const news = warnings.filter((warning) => !shown.includes(warning));
