@@ -41,9 +41,9 @@ pub(crate) use flavor::{CommandSet, ErrorKind, SLAVEOF, Version, is_at_least};
 #[cfg(any(test, fuzzing))]
 pub(crate) use info::replication;
 pub(crate) use info::{ServerInfo, fields};
-pub(crate) use instances::{Instances, Logins, LoginsByGroup};
+pub(crate) use instances::Instances;
 pub(crate) use interview::{Interview, InterviewError};
-pub(crate) use login::Login;
+pub(crate) use login::{Login, Logins, LoginsByGroup};
 pub(crate) use order::{Order, OrderedBy};
 pub(crate) use resp::Frame;
 pub(crate) use rewrite_schedule::RewriteSchedule;

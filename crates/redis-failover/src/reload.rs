@@ -1,6 +1,6 @@
 //! Reading the settings again while the program runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -8,22 +8,28 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use failover_core::addr::Addr;
-use failover_core::event::{Answer, Event, RefusalCode};
+use failover_core::event::{Answer, Event, GroupSpec, RefusalCode, Request};
 use failover_core::fleet::Policies;
 use failover_core::node::GroupName;
 use serde::Serialize;
 use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
-use crate::config::{Config, ConfigError, GroupConfig, SavedState};
+use crate::cluster::Cluster;
+use crate::config::{Config, ConfigError, GroupConfig};
 use crate::configured::{
     logins, policies, registration_request, skip_registered, warn_of_other_names,
 };
 use crate::events::Events;
+use crate::plural::counted;
 use crate::published::Published;
 use crate::redis::{Logins, LoginsByGroup};
 use crate::requests::{Refused, Requests};
 use crate::start_error::StartError;
 
+/// Maximum time to read the files. A password file may be a pipe, or on a disk that hangs.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for the registration of new groups.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -76,7 +82,7 @@ pub enum ReloadError {
 pub struct Reloader(Arc<ReloaderInner>);
 
 struct ReloaderInner {
-    source: Option<ReloadCallbacks>,
+    callbacks: Option<ReloadCallbacks>,
     /// The present settings. Locked during a reload, so that there is only one at a time.
     config: Mutex<Config>,
     policies: Arc<ArcSwap<Policies>>,
@@ -84,31 +90,33 @@ struct ReloaderInner {
     events: Events,
     requests: Requests,
     published: Arc<Published>,
+    cluster: Cluster,
 }
 
 impl fmt::Debug for ReloaderInner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReloaderInner").field("source", &self.source).finish_non_exhaustive()
+        f.debug_struct("ReloaderInner").field("callbacks", &self.callbacks).finish_non_exhaustive()
     }
 }
 
 impl Reloader {
     pub(crate) fn new(
-        source: Option<ReloadCallbacks>,
+        callbacks: Option<ReloadCallbacks>,
         config: Config,
         (policies, logins): (Arc<ArcSwap<Policies>>, Logins),
         (events, requests): (Events, Requests),
-        published: Arc<Published>,
+        (published, cluster): (Arc<Published>, Cluster),
     ) -> Self {
         let config = Mutex::new(config);
         Self(Arc::new(ReloaderInner {
-            source,
+            callbacks,
             config,
             policies,
             logins,
             events,
             requests,
             published,
+            cluster,
         }))
     }
 
@@ -119,61 +127,83 @@ impl Reloader {
     /// If there is a mistake in the settings, or the new groups are refused. Nothing is changed then.
     pub async fn reload(&self) -> Result<Reloaded, ReloadError> {
         let inner = Arc::clone(&self.0);
-        // A task of its own, so that the reload is completed even if the caller goes away.
-        let reload = tokio::spawn(async move { inner.reload().await });
-        let result = reload.await.unwrap_or(Err(ReloadError::NotPossible));
-        match &result {
-            Ok(Reloaded { added, needs_restart }) => {
-                let mut line = "the settings were read again".to_owned();
-                if !added.is_empty() {
-                    let added: Vec<&str> = added.iter().map(GroupName::as_str).collect();
-                    line += &format!("; new groups: {}", added.join(", "));
-                }
-                if needs_restart.is_empty() {
-                    tracing::info!("{line}");
-                } else {
-                    let names = needs_restart.join(", ");
-                    tracing::warn!("{line}; these changes need a restart: {names}");
-                }
+        // A task of its own, so that the reload is completed and logged even if the caller goes away.
+        let reload = tokio::spawn(async move {
+            let result = inner.reload().await;
+            log(&result);
+            result
+        });
+        reload.await.unwrap_or(Err(ReloadError::NotPossible))
+    }
+}
+
+fn log(result: &Result<Reloaded, ReloadError>) {
+    match result {
+        Ok(Reloaded { added, needs_restart }) => {
+            let mut line = "the settings were read again".to_owned();
+            if !added.is_empty() {
+                let added: Vec<&str> = added.iter().map(GroupName::as_str).collect();
+                line += &format!("; new groups: {}", added.join(", "));
             }
-            Err(error) => {
-                tracing::error!("the settings were not read again, and stay as they were: {error}");
+            if needs_restart.is_empty() {
+                tracing::info!("{line}");
+            } else {
+                let names = needs_restart.join(", ");
+                tracing::warn!("{line}; these changes need a restart: {names}");
             }
         }
-        result
+        Err(error) => {
+            tracing::error!("the settings were not read again, and stay as they were: {error}");
+        }
+    }
+}
+
+impl ReloadCallbacks {
+    async fn read(&self) -> Result<Config, ConfigError> {
+        let read = Arc::clone(&self.read);
+        let why = match timeout(READ_TIMEOUT, spawn_blocking(move || read())).await {
+            Ok(Ok(result)) => return result,
+            Ok(Err(_)) => "the function that reads the settings panicked".to_owned(),
+            Err(_) => format!(
+                "the settings could not be read within {} s: check whether a file that they name is a pipe, or its disk hangs",
+                READ_TIMEOUT.as_secs()
+            ),
+        };
+        Err(ConfigError::Invalid(why))
     }
 }
 
 impl ReloaderInner {
     async fn reload(&self) -> Result<Reloaded, ReloadError> {
-        let source = self.source.clone().ok_or(ReloadError::NotPossible)?;
+        let callbacks = self.callbacks.as_ref().ok_or(ReloadError::NotPossible)?;
         let mut in_force = self.config.lock().await;
-        let read = Arc::clone(&source.read);
-        // The files may be on a slow disk.
-        let panicked =
-            |_| ConfigError::Invalid("the function that reads the settings panicked".to_owned());
-        let new = tokio::task::spawn_blocking(move || read()).await.map_err(panicked)??;
+        let new = callbacks.read().await?;
+        let replaces_groups = new.replaces_groups();
         let mut next = in_force.clone();
-        let needs_restart = next.apply_reload(new, &|name| self.published.named(name).is_some());
+        let needs_restart = next.apply_reload(new, &|name| {
+            let group = self.published.named(name)?;
+            Some(group.instances.iter().map(|instance| instance.addr.clone()).collect())
+        });
+        self.check_quorum(&in_force, &next)?;
         let translated = self.policies_and_logins(&next)?;
 
         let added = self.added(&next);
-        // With `new`, the configured groups replace all others.
-        if !added.is_empty() || next.masters_state == SavedState::New {
+        if !added.is_empty() || replaces_groups && self.lists_other_groups(&in_force, &next) {
             // A new group needs its rules before it is registered. Rules of groups that do not exist yet have no
             // effect.
             let mut early = in_force.clone();
             let is_added =
-                |group: &&GroupConfig| added.iter().any(|name| name.as_str() == group.name);
-            early.groups.extend(next.groups.iter().filter(is_added).cloned());
+                |group: &GroupConfig| added.iter().any(|name| name.as_str() == group.name);
+            early.groups.retain(|group| !is_added(group));
+            early.groups.extend(next.groups.iter().filter(|group| is_added(group)).cloned());
             self.apply(self.policies_and_logins(&early)?).await;
-            if let Err(refused) = self.register(&next).await {
+            if let Err(refused) = self.register(&in_force, &next).await {
                 self.apply(self.policies_and_logins(&in_force)?).await;
                 return Err(ReloadError::Groups(refused));
             }
         }
         self.apply(translated).await;
-        if catch_unwind(AssertUnwindSafe(|| (source.on_reloaded)(&next))).is_err() {
+        if catch_unwind(AssertUnwindSafe(|| (callbacks.on_reloaded)(&next))).is_err() {
             tracing::error!(
                 "the new settings are in force, but the host panicked when it received them"
             );
@@ -181,6 +211,30 @@ impl ReloaderInner {
         warn_of_other_names(next.groups.clone(), &self.published);
         *in_force = next;
         Ok(Reloaded { added, needs_restart })
+    }
+
+    /// Refuses to raise a quorum above the number of members. The file may describe a cluster that needs a restart first.
+    fn check_quorum(&self, before: &Config, next: &Config) -> Result<(), ConfigError> {
+        let highest = |config: &Config| {
+            let of_groups = config.groups.iter().filter_map(|group| group.policy.as_ref());
+            of_groups.fold(config.policy.quorum, |most, policy| most.max(policy.quorum))
+        };
+        let (quorum, members) = (highest(next), self.cluster.view().members.len());
+        if quorum > highest(before) && (1..quorum).contains(&members) {
+            return Err(ConfigError::Invalid(format!(
+                "quorum is {quorum}, but the cluster has only {}, so no master could be replaced: add the nodes first",
+                counted(members, "member")
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether the list has changed, or lacks a registered group. Otherwise a reload needs no leader.
+    fn lists_other_groups(&self, before: &Config, next: &Config) -> bool {
+        let listed = masters_by_name(next);
+        let is_listed = |name: &GroupName| listed.contains_key(name.as_str());
+        listed != masters_by_name(before)
+            || !self.published.groups().iter().all(|group| is_listed(&group.name))
     }
 
     /// The configured groups that are not registered. A known address does not add a group.
@@ -212,13 +266,16 @@ impl ReloaderInner {
         self.events.send(Event::Configured(Box::new(policies))).await;
     }
 
-    async fn register(&self, config: &Config) -> Result<(), Refused> {
+    async fn register(&self, before: &Config, next: &Config) -> Result<(), Refused> {
         let refuse =
             |error: StartError| Refused { code: RefusalCode::Refused, message: error.to_string() };
-        let Some(mut request) = registration_request(config).map_err(refuse)? else {
+        let Some(mut request) = registration_request(next).map_err(refuse)? else {
             return Ok(());
         };
         skip_registered(&mut request, &self.published);
+        if let Request::Replace(specs) = &mut request {
+            self.keep_unchanged(specs, &masters_by_name(before));
+        }
         match self.requests.ask_within(request, REGISTER_TIMEOUT).await {
             Some(Answer::Done | Answer::Replaced(_)) => Ok(()),
             Some(Answer::Refused { code, message }) => Err(Refused { code, message }),
@@ -228,4 +285,22 @@ impl ReloaderInner {
             }),
         }
     }
+
+    /// Names the recorded master of each group whose configured one has not changed. That server may have left the group long
+    /// ago, and the group would be replaced by it.
+    fn keep_unchanged(&self, specs: &mut [GroupSpec], before: &BTreeMap<String, Addr>) {
+        for spec in specs {
+            if let Some(name) = &spec.name
+                && before.get(name.as_str()) == Some(&spec.master)
+                && let Some(group) = self.published.named(name.as_str())
+            {
+                spec.master = group.master.clone();
+                spec.replicas.retain(|replica| *replica != group.master);
+            }
+        }
+    }
+}
+
+fn masters_by_name(config: &Config) -> BTreeMap<String, Addr> {
+    config.all_groups().map(|group| (group.name, group.master)).collect()
 }

@@ -1,5 +1,6 @@
 //! Applies settings that were read again to a running node, and finds those that need a restart.
 
+use failover_core::addr::Addr;
 use secrecy::{ExposeSecret, SecretString};
 
 use super::{
@@ -7,30 +8,33 @@ use super::{
     ZkConfig,
 };
 
+/// The addresses of the registered group with a name.
+type ServersOf<'a> = &'a dyn Fn(&str) -> Option<Vec<Addr>>;
+
 impl Config {
+    /// Whether the configured groups replace all others. An empty list replaces nothing.
+    pub(crate) fn replaces_groups(&self) -> bool {
+        self.masters_state == SavedState::New && self.all_groups().next().is_some()
+    }
+
     /// Applies all settings that can change while a node runs: groups, their rules and passwords, and the level of the
     /// log. Returns the names of other settings that differ. They do not change.
-    pub(crate) fn apply_reload(
-        &mut self,
-        new: Self,
-        is_registered: &dyn Fn(&str) -> bool,
-    ) -> Vec<String> {
+    pub(crate) fn apply_reload(&mut self, new: Self, servers_of: ServersOf<'_>) -> Vec<String> {
         let mut needs_restart = self.changes_that_need_restart(&new);
+        let replaces_all = new.replaces_groups();
         if !self.credentials.apply_reload(new.credentials) {
             needs_restart.push("the login of the servers".to_owned());
         }
-        // An empty list replaces nothing.
-        let replaces_all = new.masters_state == SavedState::New
-            && !(new.masters.is_empty() && new.groups.is_empty());
         let mut groups: Vec<GroupConfig> = new
             .groups
             .into_iter()
-            .map(|group| self.merged(group, is_registered, &mut needs_restart))
+            .map(|group| self.merged(group, servers_of, replaces_all, &mut needs_restart))
             .collect();
         for old in std::mem::take(&mut self.groups) {
             // A group whose section was deleted or renamed stays registered, and still needs its rules and its login.
             let stays = !replaces_all || groups.iter().any(|new| new.master == old.master);
-            if stays && is_registered(&old.name) && groups.iter().all(|new| new.name != old.name) {
+            let is_registered = servers_of(&old.name).is_some();
+            if stays && is_registered && groups.iter().all(|new| new.name != old.name) {
                 needs_restart.push(format!(
                     "the settings of the group {}, which is still monitored",
                     old.name
@@ -128,7 +132,8 @@ impl Config {
     fn merged(
         &self,
         mut new: GroupConfig,
-        is_registered: &dyn Fn(&str) -> bool,
+        servers_of: ServersOf<'_>,
+        replaces_all: bool,
         needs_restart: &mut Vec<String>,
     ) -> GroupConfig {
         let old = self.groups.iter().find(|old| old.name == new.name);
@@ -137,19 +142,20 @@ impl Config {
             needs_restart.push(format!("the scripts of the group {}", new.name));
             new.scripts = scripts;
         }
-        if old.is_none() && !is_registered(&new.name) {
-            return new;
+        let Some((old, servers)) = old.zip(servers_of(&new.name)) else { return new };
+        if !replaces_all && new.master != old.master && !servers.contains(&new.master) {
+            needs_restart.push(format!(
+                "the master of the group {}, which keeps its servers until it is removed",
+                new.name
+            ));
+            new.master = old.master.clone();
         }
-        let mut login = old.and_then(|old| old.credentials.clone());
-        let is_taken = match (&mut login, new.credentials.take()) {
-            (Some(login), Some(new)) => login.apply_reload(new),
-            (None, None) => true,
-            (Some(_), None) | (None, Some(_)) => false,
-        };
-        if !is_taken {
-            needs_restart.push(format!("the login of the group {}", new.name));
+        if let Some(mut login) = old.credentials.clone() {
+            if !new.credentials.take().is_some_and(|new| login.apply_reload(new)) {
+                needs_restart.push(format!("the login of the group {}", new.name));
+            }
+            new.credentials = Some(login);
         }
-        new.credentials = login;
         new
     }
 }
@@ -205,7 +211,7 @@ mod tests {
     /// Reloads `old` with `new`. Returns the settings that need a restart, and the resulting configuration.
     fn reload(old: &str, new: &str) -> (Vec<String>, Config) {
         let mut config = read(old);
-        let needs_restart = config.apply_reload(read(new), &|_| false);
+        let needs_restart = config.apply_reload(read(new), &|_| Some(Vec::new()));
         (needs_restart, config)
     }
 
@@ -226,9 +232,19 @@ mod tests {
     }
 
     #[test]
-    fn a_login_for_a_group_that_was_registered_without_one_needs_a_restart() {
-        let new = read("[[group]]\nname = \"a\"\nmaster = \"a:1\"\nredis_password = \"x\"");
-        assert_eq!(read("").apply_reload(new, &|_| true), ["the login of the group a"]);
+    fn a_group_that_is_not_registered_gets_any_login_and_master() {
+        let group =
+            |name| format!("[[group]]\nname = 'a'\nmaster = '{name}:1'\nredis_user = '{name}'");
+        let mut config = read(&group("old"));
+        assert_eq!(config.apply_reload(read(&group("new")), &|_| None), Vec::<String>::new());
+        assert_eq!(config.credentials_of("a").user.as_deref(), Some("new"));
+    }
+
+    #[test]
+    fn the_present_master_can_be_written_into_the_file() {
+        let group = |master| read(&format!("[[group]]\nname = 'a'\nmaster = '{master}'"));
+        let servers = |_: &str| Some(vec!["b:1".parse().expect("an address")]);
+        assert_eq!(group("a:1").apply_reload(group("b:1"), &servers), Vec::<String>::new());
     }
 
     #[test]
@@ -246,9 +262,14 @@ mod tests {
             (raft, &raft.replace("\"s\"", "\"t\""), "cluster_secret"),
             (raft, &raft.replace("a:1", "a:2"), "node_addr"),
             (
-                "[[group]]\nname = \"a\"\nmaster = \"a:1\"",
+                "[[group]]\nname = \"a\"\nmaster = \"a:1\"\nredis_user = \"t\"",
                 "[[group]]\nname = \"a\"\nmaster = \"a:1\"\nredis_user = \"u\"",
                 "the login of the group a",
+            ),
+            (
+                "[[group]]\nname = \"a\"\nmaster = \"a:1\"",
+                "[[group]]\nname = \"a\"\nmaster = \"b:1\"",
+                "the master of the group a, which keeps its servers until it is removed",
             ),
             (
                 "",
@@ -259,7 +280,7 @@ mod tests {
             let (needs_restart, mut config) = reload(old, new);
             assert_eq!(needs_restart, [name], "{new}");
             assert_eq!(
-                config.apply_reload(read(new), &|_| false),
+                config.apply_reload(read(new), &|_| Some(Vec::new())),
                 [name],
                 "it is named until the next start: {new}"
             );

@@ -95,7 +95,7 @@ impl Engine {
             config.clone(),
             (Arc::clone(&policies), logins.clone()),
             (events.clone(), requests.clone()),
-            Arc::clone(&published),
+            (Arc::clone(&published), cluster.clone()),
         );
         let probe_context = ProbeContext {
             clock,

@@ -3,13 +3,12 @@
 //! The loop sends probes on lent connections itself, and waits for all their answers with one epoll. For everything
 //! else it returns the connection to the task first.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use arc_swap::ArcSwap;
 use failover_core::addr::Addr;
 use failover_core::event::{Event, ProbeSeq};
 use failover_core::node::GroupName;
@@ -21,13 +20,12 @@ use tokio::io::unix::AsyncFd;
 
 use super::connection::LentConnection;
 use super::context::ProbeContext;
-use super::login::Login;
+use super::login::Logins;
 use super::order::Order;
 use super::probe::{ProbeTask, to_event};
 use super::slot::Backlog;
 use crate::clock::Clock;
 use crate::mutex::lock;
-use crate::tls::Tls;
 
 /// Maximum number of connections that are returned by one call of the epoll.
 const EPOLL_EVENTS_MAX: usize = 64;
@@ -48,52 +46,6 @@ pub(crate) struct Instances {
     /// More connections may have data than were read at once.
     has_more: bool,
     backlog: Backlog,
-}
-
-/// The logins of all groups. Clones share them, also after a change.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Logins(Arc<ArcSwap<LoginsByGroup>>);
-
-/// The logins by group.
-#[derive(Debug, Default)]
-pub(crate) struct LoginsByGroup {
-    pub(crate) default: Login,
-    pub(crate) by_group: BTreeMap<GroupName, Login>,
-}
-
-impl Logins {
-    pub(crate) fn new(logins: LoginsByGroup) -> Self {
-        Self(Arc::new(ArcSwap::from_pointee(logins)))
-    }
-
-    /// The login for servers without a group.
-    pub(crate) fn default_login(&self) -> Login {
-        self.0.load().default.clone()
-    }
-
-    /// The login for the servers of a group.
-    pub(crate) fn of(&self, group: &GroupName) -> Login {
-        let logins = self.0.load();
-        logins.by_group.get(group).unwrap_or(&logins.default).clone()
-    }
-
-    /// How the servers of one group are encrypted; `None`: not at all.
-    pub(crate) fn tls_of(&self, group: &GroupName) -> Option<Tls> {
-        let logins = self.0.load();
-        logins.by_group.get(group).unwrap_or(&logins.default).tls().cloned()
-    }
-
-    /// Replaces the groups and passwords. Connected servers use a new password only after they refuse the old one.
-    pub(crate) fn replace(&self, mut logins: LoginsByGroup) {
-        let before = self.0.load();
-        logins.default.take_over_from(&before.default);
-        for (group, login) in &mut logins.by_group {
-            if let Some(before) = before.by_group.get(group) {
-                login.take_over_from(before);
-            }
-        }
-        self.0.store(Arc::new(logins));
-    }
 }
 
 #[derive(Debug)]
@@ -181,8 +133,8 @@ impl Instances {
     /// The task of a server, which gets its connection back. Starts the task if there is none.
     fn task(&mut self, group: &GroupName, addr: &Addr) -> &ProbeTask {
         let start = || {
-            let login = self.logins.of(group);
-            ProbeTask::start(group.clone(), addr.clone(), login, Arc::clone(&self.probe_context))
+            let logins = self.logins.clone();
+            ProbeTask::start(group.clone(), addr.clone(), logins, Arc::clone(&self.probe_context))
         };
         let index = *self.index_by_addr.entry(addr.clone()).or_insert_with(|| {
             self.all.insert(InstanceEntry { lent: None, addr: addr.clone(), task: start() })

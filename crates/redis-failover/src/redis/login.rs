@@ -4,10 +4,13 @@
 //! read again, and its password and the previous one are tried in turn, each on a new connection. The same applies to
 //! passwords in the configuration, which can be read again.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
+use failover_core::node::GroupName;
 use secrecy::{ExposeSecret, SecretString};
 
 use crate::config::{Credentials, read_password};
@@ -18,6 +21,52 @@ use crate::tls::{Tls, TlsSession};
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many passwords a single connection tries after its first: the newest, the same without spaces, and the previous one.
 pub(super) const OTHER_PASSWORDS_MAX: usize = 3;
+
+/// The logins of all groups. Clones share them, also after a change.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Logins(Arc<ArcSwap<LoginsByGroup>>);
+
+/// The logins by group.
+#[derive(Debug, Default)]
+pub(crate) struct LoginsByGroup {
+    pub(crate) default: Login,
+    pub(crate) by_group: BTreeMap<GroupName, Login>,
+}
+
+impl Logins {
+    pub(crate) fn new(logins: LoginsByGroup) -> Self {
+        Self(Arc::new(ArcSwap::from_pointee(logins)))
+    }
+
+    /// The login for servers without a group.
+    pub(crate) fn default_login(&self) -> Login {
+        self.0.load().default.clone()
+    }
+
+    /// The login for the servers of a group.
+    pub(crate) fn of(&self, group: &GroupName) -> Login {
+        let logins = self.0.load();
+        logins.by_group.get(group).unwrap_or(&logins.default).clone()
+    }
+
+    /// How the servers of one group are encrypted; `None`: not at all.
+    pub(crate) fn tls_of(&self, group: &GroupName) -> Option<Tls> {
+        let logins = self.0.load();
+        logins.by_group.get(group).unwrap_or(&logins.default).tls().cloned()
+    }
+
+    /// Replaces the groups and passwords. Connected servers use a new password only after they refuse the old one.
+    pub(crate) fn replace(&self, mut logins: LoginsByGroup) {
+        let before = self.0.load();
+        logins.default.share_passwords_with(&before.default);
+        for (group, login) in &mut logins.by_group {
+            if let Some(before) = before.by_group.get(group) {
+                login.share_passwords_with(before);
+            }
+        }
+        self.0.store(Arc::new(logins));
+    }
+}
 
 /// The login for a server. Clones share the passwords.
 #[derive(Clone, Debug, Default)]
@@ -110,13 +159,23 @@ impl Login {
         self
     }
 
-    /// Replaces an older login. The clones of the older login receive the new password.
-    pub(super) fn take_over_from(&mut self, before: &Self) {
+    /// Shares the passwords with an older login of the same user and file. The clones of that one receive the new password.
+    pub(super) fn share_passwords_with(&mut self, before: &Self) {
+        if self.user != before.user || self.passwords.file != before.passwords.file {
+            return;
+        }
         // The file is read after each refusal, so the shared passwords may be newer than the one that was loaded.
-        if self.passwords.file.is_none() || self.passwords.file != before.passwords.file {
+        if self.passwords.file.is_none() {
             before.passwords.set_newest(self.password.clone());
         }
         self.passwords = Arc::clone(&before.passwords);
+    }
+
+    /// Changes to the configured login, unless that is this one with at most another password.
+    pub(super) fn follow(&mut self, configured: Self) {
+        if !Arc::ptr_eq(&self.passwords, &configured.passwords) {
+            *self = configured;
+        }
     }
 }
 
@@ -203,7 +262,7 @@ mod tests {
         let mut connected = login("old");
         assert!(!connected.switch_password().await, "there is no other one");
         let mut newer = login("new");
-        newer.take_over_from(&connected);
+        newer.share_passwords_with(&connected);
         for next in ["new", "old", "new"] {
             assert!(connected.switch_password().await);
             assert!(is_same(connected.password.as_ref(), Some(&SecretString::from(next))));
@@ -274,8 +333,8 @@ mod tests {
         assert_eq!(next_after(&first, "b", "a"), "b");
         // A reload that adds a group applies the settings of the last load first.
         let (mut early, mut last) = (loaded("a"), loaded("c"));
-        early.take_over_from(&first);
-        last.take_over_from(&early);
+        early.share_passwords_with(&first);
+        last.share_passwords_with(&early);
         assert_eq!(next_after(&last, "c", "c"), "b");
     }
 }

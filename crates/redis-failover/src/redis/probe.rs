@@ -21,7 +21,7 @@ use super::context::ProbeContext;
 use super::dial::{ConnectError, connect};
 use super::dialogue::{Broken, ReplyMeaning};
 use super::fresh::{ConnectionOutput, FreshState, NewConnection};
-use super::login::Login;
+use super::login::{Login, Logins};
 use super::mark::{LateMark, MARK_TIMEOUT};
 use super::name_check::NameCheck;
 use super::slot::{Slot, TaskWork};
@@ -49,14 +49,15 @@ impl ProbeTask {
     pub(super) fn start(
         group: GroupName,
         addr: Addr,
-        login: Login,
+        logins: Logins,
         probe_context: Arc<ProbeContext>,
     ) -> Self {
         let (slot, name_check) = (Arc::new(Slot::default()), NameCheck::new(group.clone()));
         let task = Task {
+            login: logins.of(&group),
+            logins,
             group,
             addr,
-            login,
             probe_context,
             slot: Arc::clone(&slot),
             main: None,
@@ -81,6 +82,7 @@ struct Task {
     group: GroupName,
     addr: Addr,
     login: Login,
+    logins: Logins,
     probe_context: Arc<ProbeContext>,
     slot: Arc<Slot>,
     /// The connection that answered last, unless it is in the slot or with the loop.
@@ -212,6 +214,8 @@ impl Task {
     }
 
     fn open_fresh(&mut self, seq: ProbeSeq, late_mark: Option<LateMark>) {
+        // Another node may have registered the group before this one read its login.
+        self.login.follow(self.logins.of(&self.group));
         let ProbeContext { resolver, clock, .. } = &*self.probe_context;
         let state = FreshState::Connecting(Box::pin(connect(self.addr.clone(), resolver.clone())));
         self.fresh = Some(NewConnection { seq, begun: clock.now(), late_mark, state });
