@@ -6,7 +6,6 @@
 mod tokens;
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio_util::either::Either;
@@ -82,14 +81,9 @@ impl Peer {
 
 impl Access {
     pub(crate) fn new(config: &Config) -> Self {
-        let file = |key, path: &Option<PathBuf>| {
-            path.clone().map(|path| WatchedFiles::new_or_default(TokenFile { key, path }))
-        };
-        Self {
-            operate: file("operate_tokens_file", &config.operate_tokens_file),
-            read: file("read_tokens_file", &config.read_tokens_file),
-            wants_certificates: config.tls.client_ca_file.is_some(),
-        }
+        let [operate, read] =
+            token_files(config).map(|file| file.map(WatchedFiles::new_or_default));
+        Self { operate, read, wants_certificates: config.tls.client_ca_file.is_some() }
     }
 
     /// Whether any operation requires a login.
@@ -122,6 +116,25 @@ impl Access {
         }
         None
     }
+}
+
+fn token_files(config: &Config) -> [Option<TokenFile>; 2] {
+    [
+        ("operate_tokens_file", &config.operate_tokens_file),
+        ("read_tokens_file", &config.read_tokens_file),
+    ]
+    .map(|(key, path)| Some(TokenFile { key, path: path.clone()? }))
+}
+
+/// A sentence for each file with tokens that cannot be used. A node starts nevertheless.
+#[cfg(feature = "cli")]
+pub(crate) fn file_problems(config: &Config) -> Vec<String> {
+    let faults = token_files(config).into_iter().filter_map(|file| WatchedFiles::new(file?).err());
+    faults
+        .map(|fault| {
+            format!("{}: {}; none of its tokens would be accepted", fault.key, fault.message)
+        })
+        .collect()
 }
 
 /// The warning for a node without `operate_tokens_file`.
@@ -167,6 +180,8 @@ fn is_local(addr: &ListenAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use std::fs;
 
     use super::*;

@@ -6,12 +6,13 @@ use std::fmt;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::mutex::lock;
 
@@ -21,6 +22,9 @@ const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 const READ_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum time to wait for the disk. After that the last version is used.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How often files with secrets are read without a caller.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A mistake in a setting or its file.
 #[derive(Debug)]
@@ -101,13 +105,15 @@ impl<S: Source> WatchedFiles<S> {
         Ok(Self::with(source, made, digest, None))
     }
 
-    /// Reads the files. If they cannot be used, that is logged, and the value is empty until they can.
+    /// Reads files with secrets. If they cannot be used, that is logged, and the value is empty until they can.
+    ///
+    /// They are also read while nobody logs in. Otherwise the last good version could have a secret that was removed long ago.
     pub(crate) fn new_or_default(source: S) -> Self
     where
         S::Made: Default,
     {
         let made = read(&source).and_then(|(files, digest)| Ok((source.make(&files)?, digest)));
-        match made {
+        let this = match made {
             Ok((made, digest)) => Self::with(source, made, digest, None),
             Err(FileFault { key, message }) => {
                 tracing::error!(
@@ -116,6 +122,18 @@ impl<S: Source> WatchedFiles<S> {
                 );
                 Self::with(source, S::Made::default(), [0; 32], Some(message))
             }
+        };
+        if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(Self::watch(Arc::downgrade(&this.0)));
+        }
+        this
+    }
+
+    async fn watch(files: Weak<SharedFiles<S>>) {
+        loop {
+            sleep(WATCH_INTERVAL).await;
+            let Some(files) = files.upgrade() else { return };
+            Self(files).read_if_due();
         }
     }
 
@@ -241,6 +259,22 @@ mod tests {
         let (first, second) = tokio::join!(kept.current(), kept.current());
         assert_eq!(first, second, "callers at the same time");
         *first
+    }
+
+    #[tokio::test]
+    async fn the_last_good_version_is_read_without_a_caller() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        fs::write(&file, "1").expect("it is ours");
+        let kept = WatchedFiles::new_or_default(Number(file.path().to_owned()));
+        fs::write(&file, "2").expect("it is ours");
+        let noticed = async {
+            while *kept.last().made != 2 {
+                sleep(READ_INTERVAL).await;
+            }
+        };
+        timeout_at(Instant::now() + WATCH_INTERVAL * 30, noticed).await.expect("it is read");
+        fs::write(&file, "broken").expect("it is ours");
+        assert_eq!(seen(&kept).await, 2);
     }
 
     #[tokio::test]

@@ -52,5 +52,7 @@ fn summary(config: &Config) -> String {
         count => counted(count, "group"),
     };
     let valid = format!("the settings are valid: {groups}, broker {}", config.broker);
-    [vec![valid], config.warnings()].concat().join("\nwarning: ")
+    [vec![valid], config.warnings(), crate::auth::file_problems(config)]
+        .concat()
+        .join("\nwarning: ")
 }

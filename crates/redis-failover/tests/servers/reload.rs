@@ -138,6 +138,101 @@ fn new_groups_are_registered_although_the_master_of_an_old_one_is_outdated() {
     assert_eq!(answer.json["added"], json!(["three"]), "{}", answer.body);
 }
 
+/// The first node that is reloaded registers the group for all.
+#[test]
+fn a_new_group_with_its_own_login_works_on_every_node() {
+    let (mut group, dir) = (Group::start(ServerKind::Redis, 1), temporary_dir());
+    for server in group.servers_mut() {
+        server.change_password("own");
+        server.cmd(&["CONFIG", "SET", "masterauth", "own"]);
+    }
+    let path = dir.path().join("failover.toml");
+    fs::write(&path, "").expect("it is ours");
+    let mut cluster = common::Cluster::plan(3).set(&format!("-config={}", path.display()));
+    cluster.start_all();
+    cluster.leader_of_all();
+    fs::write(&path, section("new", &group.master.addr()) + "redis_password = 'own'")
+        .expect("it is ours");
+    for node in (0..3).map(|node| cluster.node(node)) {
+        let answer = wait_until("the node has a leader", PATIENCE, || {
+            Some(node.post("/v1/reload", "")).filter(|answer| answer.status == 200)
+        });
+        assert_eq!(answer.json["needs_restart"], json!([]), "{}", answer.body);
+        cluster.wait_masters(&[&group.master.addr()], PATIENCE);
+    }
+    cluster.wait_until_guarded("new", &group.addrs());
+    group.master.kill9();
+    assert_eq!(cluster.wait_for_failover("new")["new_master"], group.replicas[0].addr());
+}
+
+#[test]
+fn masters_state_new_replaces_only_what_has_changed_in_the_file() {
+    let [mut one, two] = [(); 2].map(|()| Group::start(ServerKind::Redis, 1));
+    let state = "masters_state = 'new'\n";
+    let (bare, first) =
+        (format!("masters = ['{}']\n", two.master.addr()), section("one", &one.master.addr()));
+    let node = Configured::start(&[state, &first].concat(), &[]);
+    let program = &node.program;
+    program.wait_until_healthy("one", &one.addrs());
+    one.master.kill9();
+    let forget = format!("/v1/groups/one/replicas/{}", one.master.addr());
+    wait_until("the first master is forgotten", PATIENCE, || {
+        (program.delete(&forget).status == 200).then_some(())
+    });
+
+    for (text, groups) in [
+        ([state, "", &first], 1),
+        ([state, &bare, &first], 2),
+        ([state, "", ""], 2),
+        ([state, "", &first], 1),
+    ] {
+        node.write(&text.concat());
+        assert_eq!(program.post("/v1/reload", "").status, 200, "{text:?}");
+        assert_eq!(
+            program.group("one").expect("it stays")["master"],
+            one.replicas[0].addr(),
+            "{text:?}"
+        );
+        assert_eq!(
+            program.get("/v1/groups").json["groups"].as_array().map(Vec::len),
+            Some(groups),
+            "{text:?}"
+        );
+    }
+}
+
+#[test]
+fn a_quorum_for_a_cluster_that_needs_a_restart_is_refused() {
+    let node = Configured::start("", &[]);
+    node.write("quorum = 2\nbroker = 'etcd'\ncluster_secret = 's'\n[etcd]\naddr = ['127.0.0.1:1']");
+    let answer = node.program.post("/v1/reload", "");
+    assert!(answer.status >= 400 && answer.body.contains("only 1 member"), "{}", answer.body);
+}
+
+#[test]
+fn a_file_that_cannot_be_read_to_its_end_blocks_no_later_reload() {
+    let (node, dir) = (Configured::start("", &[]), temporary_dir());
+    let path = dir.path().join("pipe");
+    mkfifoat(CWD, &path, Mode::RWXU).expect("the directory is ours");
+    node.write(&format!("redis_password_file = '{}'", path.display()));
+    let answer = node.program.post("/v1/reload", "");
+    assert!(answer.status >= 400 && answer.body.contains("is a pipe"), "{}", answer.body);
+    node.write("");
+    assert_eq!(node.program.post("/v1/reload", "").status, 200);
+    let mut program = node.program;
+    assert_eq!(program.stop().code(), Some(0));
+}
+
+#[test]
+fn check_warns_of_a_broken_file_with_tokens() {
+    let dir = temporary_dir();
+    let (path, tokens) = (dir.path().join("failover.toml"), dir.path().join("tokens"));
+    fs::write(&tokens, "three words here").expect("it is ours");
+    fs::write(&path, format!("operate_tokens_file = '{}'", tokens.display())).expect("it is ours");
+    let said = Daemon::run(&["check", path.to_str().expect("a plain path")], &[]).stdout;
+    assert!(said.contains("none of its tokens would be accepted"), "{said}");
+}
+
 #[test]
 fn an_invalid_file_is_refused_with_its_position_and_changes_nothing() {
     let group = Group::start(ServerKind::Redis, 1);
