@@ -16,6 +16,9 @@ use crate::broker::{MemberRole, MemberView, NotChanged};
 use crate::http_addr::HttpAddr;
 use crate::node_calls::MemberChange;
 
+/// After its start, a node names no masters until it has caught up with the leader, for at most this time.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The cluster of this node. A clone is the same one.
 #[derive(Clone, Debug)]
 pub(crate) enum Cluster {
@@ -99,6 +102,11 @@ impl Cluster {
             #[cfg(test)]
             Self::Fake(_) => {}
         }
+    }
+
+    /// Waits until this node may send clients to masters. Those that it stored may have been replaced while it was down.
+    pub(crate) async fn wait_after_start(&self) {
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, self.wait_caught_up()).await;
     }
 
     /// The other members that answer Sentinel clients, if this node has heard from them since its start; sorted by id.

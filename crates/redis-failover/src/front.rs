@@ -67,13 +67,15 @@ impl RouteUpdater {
         self.named.update(group.processes());
         let replicas = group.readable(self.max_lag_bytes).collect();
         let RoutedGroup { master, status, .. } = group;
-        let is_replaced = status != ChangeStatus::Settled;
-        if !is_replaced {
+        let is_under_way = status != ChangeStatus::Settled;
+        if !is_under_way {
             self.settled = Some(Arc::clone(&master));
         }
+        // A second change may make it the master again, before the first one has ended.
+        self.settled.take_if(|settled| *settled != master);
         let next = Route {
             // The new master already accepts writes while the replicas are still being reconfigured.
-            is_changing: is_replaced && self.settled.as_ref() == Some(&master),
+            is_changing: is_under_way && self.settled.is_some(),
             master: Some(master),
             replicas,
         };
@@ -210,12 +212,14 @@ json!({ "addr": addr, "role": "replica", "state": "up", "link": "up", "lag_bytes
             ("b:1", true),
             ("b:1", false),
             ("b:1", true),
+            ("a:1", true),
+            ("b:1", true),
         ];
         let waits = steps.map(|(master, is_replaced)| {
             updater.update(seen(master, is_replaced));
             route.borrow().is_changing
         });
-        assert_eq!(waits, [false, true, false, false, false, true]);
+        assert_eq!(waits, [false, true, false, false, false, true, false, false]);
     }
 
     #[tokio::test]

@@ -51,7 +51,6 @@ use failover_core::time::Time;
 use failover_core::view::GroupView;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{broadcast, oneshot, watch};
-use tokio::time::timeout;
 
 use crate::cluster::Cluster;
 use crate::config::ListenAddr;
@@ -76,8 +75,6 @@ const REPORTED_VERSION: &str = "7.2.0";
 const EVENTS_MAX: usize = 4096;
 /// Maximum time to wait for a change; after that its outcome is unknown. codis gives up after 10 s.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
-/// After its start, a node reports no masters until it has caught up with the leader, for at most this time.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that all connections share.
 #[derive(Debug)]
@@ -268,7 +265,7 @@ pub(crate) async fn serve(
         tracing::error!("Sentinel clients are not answered: cannot start a thread: {error}");
     }
     let learn = async {
-        let _ = timeout(CATCH_UP_TIMEOUT, context.cluster.wait_caught_up()).await;
+        context.cluster.wait_after_start().await;
         context.is_caught_up.store(true, Ordering::Relaxed);
         // Until the program stops.
         std::future::pending::<()>().await;

@@ -106,7 +106,12 @@ fn serve_fronts(
     let mut fronts = Vec::new();
     for front in config.fronts.clone() {
         let (serving, updater) = front::for_group(&front, &engine.logins);
-        tasks.spawn_until_stopped(updater.follow(engine.feed(), front.group.clone()));
+        let (cluster, follow) =
+            (engine.cluster.clone(), updater.follow(engine.feed(), front.group.clone()));
+        tasks.spawn_until_stopped(async move {
+            cluster.wait_after_start().await;
+            follow.await;
+        });
         fronts.push((front, serving));
     }
     let (stopped, counter) =

@@ -1,4 +1,4 @@
-//! How the `front` command reaches nodes on other hosts.
+//! How fronts depend on nodes: the `front` command on nodes on other hosts, and a front inside a node on the leader.
 
 use crate::common;
 
@@ -8,7 +8,9 @@ use std::time::Duration;
 use common::child::Owned;
 use common::daemon::Launch;
 use common::netns::{Host, Network};
-use common::{Daemon, Options, PATIENCE, Server, ServerKind, wait_until};
+use common::ports::Port;
+use common::together::guard;
+use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
 const HTTP_PORT: u16 = 11_000;
 /// Less than it takes to miss the keepalives in a stream of events.
@@ -50,4 +52,25 @@ fn it_changes_to_another_node_of_the_same_name_when_a_host_is_gone() {
         });
         network.heal(here, hosts[gone]);
     }
+}
+
+/// The master that it stored may have been replaced while it was down. Without a leader it uses that one in the end.
+#[test]
+fn the_front_of_a_restarted_node_waits_for_the_leader_first() {
+    const WAIT: Duration = Duration::from_secs(2);
+    let (group, port) = (Group::start(ServerKind::Redis, 1), Port::take());
+    let (file, front) =
+        (group.master.dir().join("failover.toml"), format!("127.0.0.1:{}", port.number()));
+    let text = format!("[[front]]\nlisten = '{front}'\ngroup = '{}'", group.master.addr());
+    std::fs::write(&file, text).expect("the directory is ours");
+    let mut cluster = guard(&group, &[]);
+    cluster.kill9_all();
+    cluster.set_for(0, &format!("-config={}", file.display()));
+    let started_at = common::now();
+    cluster.start(0);
+    let client = redis::Client::open(format!("redis://{front}/")).expect("a URL");
+    wait_until("a write succeeds", PATIENCE, || {
+        redis::cmd("SET").arg("key").arg(1).exec(&mut client.get_connection().ok()?).ok()
+    });
+    assert!(started_at.elapsed() >= WAIT);
 }
