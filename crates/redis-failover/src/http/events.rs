@@ -76,6 +76,7 @@ pub(super) async fn listen(
 ) -> Result<Response<Body>, Problem> {
     let Query(Wanted { group, updates }) =
         wanted.map_err(|error| Problem::bad_request(error.body_text()))?;
+    let group = group.filter(|group| !group.is_empty());
     let full =
         || Problem::new(ErrorCode::Busy, "too many clients listen to this node; ask another one");
     let counted =
