@@ -19,6 +19,7 @@ mod job;
 mod login;
 mod man;
 mod members;
+mod membership;
 mod migrate;
 mod mistake;
 mod node_answer;

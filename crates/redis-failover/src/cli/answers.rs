@@ -73,7 +73,6 @@ pub(super) struct ShownInstance {
     #[serde(deserialize_with = "moment")]
     pub(super) since_at: Time,
     pub(super) lag_bytes: Option<u64>,
-    pub(super) link: Option<String>,
     pub(super) rule: Option<String>,
     pub(super) location: Option<String>,
     pub(super) eligible: bool,
@@ -104,12 +103,12 @@ impl ShownCluster {
     /// Reads the list of nodes and switches to the leader, because only the leader knows why no action is taken.
     pub(super) async fn find_leader(nodes: &Nodes) -> Result<ReadMetadata<Self>, Failure> {
         let cluster: ReadMetadata<Self> = nodes.get("/v1/cluster").await?.read()?;
-        if let Some(http) = cluster.content.leader_http().filter(|http| nodes.may_ask(http)) {
-            nodes.put_first(http);
+        if cluster.leader.as_ref() != Some(&cluster.node)
+            && let Some(http) = cluster.content.leader_http()
+            && nodes.switch_to(http).await
+        {
             // Each node has its own view of the others.
-            if cluster.leader.as_ref() != Some(&cluster.node) {
-                return nodes.get("/v1/cluster").await?.read();
-            }
+            return nodes.get("/v1/cluster").await?.read();
         }
         Ok(cluster)
     }
@@ -120,7 +119,7 @@ impl ShownCluster {
     }
 
     /// The HTTP address of the leader, if known.
-    pub(super) fn leader_http(&self) -> Option<&HttpAddr> {
+    fn leader_http(&self) -> Option<&HttpAddr> {
         self.members.iter().find(|member| member.role == "leader")?.http.as_ref()
     }
 }

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, IsTerminal as _, Write as _};
 
 use clap::{Arg, ArgAction, ArgMatches};
 
-use super::output::{Output, Tone, clean};
+use super::output::{Output, Tone};
 use super::table::{Text, wrapped};
 use super::{Exit, Failure};
 
@@ -54,18 +54,6 @@ impl Consent {
         }
         confirm(&plan.render(output))
     }
-}
-
-/// Like [`Consent::ask`], for a plan that is already written as lines.
-///
-/// # Errors
-/// If the user does not agree, or there is no terminal to ask.
-pub(super) fn ask(matches: &ArgMatches, plan: &[String]) -> Result<(), Failure> {
-    if Consent::read(matches).is_given {
-        return Ok(());
-    }
-    let lines: Vec<String> = plan.iter().map(|line| clean(line)).collect();
-    confirm(&lines.join("\n"))
 }
 
 fn confirm(plan: &str) -> Result<(), Failure> {

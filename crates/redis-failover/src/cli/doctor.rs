@@ -146,7 +146,7 @@ impl Doctor {
                     )));
                 }
                 if groups.is_empty() && !self.json {
-                    say(&format!("the node {node} guards no group"));
+                    say(&format!("the node {node} monitors no group"));
                 }
                 groups.into_iter().map(|group| group.name).collect()
             }

@@ -13,11 +13,12 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::nodes::{self, Nodes, segment};
+use super::consent::{self, Consent, Preview};
+use super::nodes::{self, CHANGE_TIMEOUT, Nodes, segment};
 use super::ours::OurGroup;
 use super::output::{self, Output, clean};
 use super::sentinels::{self, Monitored, SentinelAccess};
-use super::{Environment, Exit, Failure, Job, Parsed, consent};
+use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::ConfigError;
 use crate::plural::counted;
 
@@ -28,7 +29,6 @@ const ACTIVE: &str = "active";
 /// How long a node may take to look at the servers of a new group.
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause reason that is shown for imported groups.
 const REASON: &str = "imported from Sentinel, which still acts; see redis-failover takeover";
 
@@ -64,7 +64,7 @@ struct Import {
     print_only: bool,
     paused: bool,
     output: Output,
-    matches: ArgMatches,
+    consent: Consent,
 }
 
 /// A group as the Sentinels know it.
@@ -84,7 +84,7 @@ pub(super) fn read(
         print_only: matches.get_flag(PRINT),
         paused: !matches.get_flag(ACTIVE),
         output: Output::read(matches, environment),
-        matches: matches.clone(),
+        consent: Consent::read(matches),
     };
     Ok(Parsed::Job(Job::with_output(import.output.clone(), async |_| import.run().await)))
 }
@@ -96,19 +96,20 @@ impl Import {
             self.output.print(&self.as_config(&found));
             return Ok(Exit::Done);
         }
-        let mut plan = vec!["The nodes will monitor these groups:".to_owned()];
+        let mut steps = Vec::new();
         for group in &found {
             let Monitored { name, master, .. } = &group.monitored;
-            plan.push(format!(
-                "- {name}: master {master}, {}",
+            steps.push(format!(
+                "{name}: master {master}, {}",
                 counted(group.replicas.len(), "replica")
             ));
         }
-        plan.push(match self.paused {
-            true => "They are paused: only the Sentinels act.".to_owned(),
-            false => "They are active: no Sentinel may act on them any more.".to_owned(),
-        });
-        consent::ask(&self.matches, &plan)?;
+        let title = match self.paused {
+            true => "The nodes will monitor these groups, paused, so that only the Sentinels act:",
+            false => "The nodes will act on these groups, so no Sentinel may act on them any more:",
+        };
+        let plan = Preview { title: title.to_owned(), steps, warnings: Vec::new() };
+        self.consent.ask(&plan, &self.output)?;
         // From the first change on, Ctrl-C no longer ends the process by itself.
         let mut interrupted = pin!(tokio::signal::ctrl_c());
         let mut exit = Exit::Done;
@@ -145,6 +146,14 @@ impl Import {
         let mut found: BTreeMap<String, ImportedGroup> = BTreeMap::new();
         for addr in &self.access.from {
             let mut sentinel = self.access.open(addr).await.map_err(not_asked)?;
+            // Pausing its groups in favour of itself would leave them without failover.
+            if !self.print_only && sentinel.is_node().await.map_err(not_asked)? {
+                let why = format!(
+                    "{addr} is a redis-failover node, not a Sentinel: name a Sentinel with --from, if one is left. Nothing \
+                     was changed"
+                );
+                return Err(Failure::new(Exit::Refused, why));
+            }
             for monitored in sentinel.monitored().await.map_err(not_asked)? {
                 let name = monitored.name.clone();
                 if !self.groups.is_empty() && !self.groups.contains(&name) {

@@ -87,17 +87,17 @@ impl Migrate {
     /// A sentence. After an error, data written to the destination must not be used.
     pub async fn run(&self, mut say: impl FnMut(&str)) -> Result<(), String> {
         let Self { from, to } = self;
-        let (record, _) =
+        let record =
             from.record().await.map_err(|why| format!("{from} cannot be copied: {why}"))?;
         check_copyable(&record, Clock::start().now())
             .map_err(|why| format!("{from} cannot be copied now: {why}"))?;
         to.write(&record).await.map_err(|why| format!("nothing can be copied to {to}: {why}"))?;
-        let (written, _) =
+        let written =
             to.record().await.map_err(|why| format!("{to} cannot be read back: {why}"))?;
         if written != record {
             return Err(format!("{to} differs from the source: remove it, and please report this"));
         }
-        let (again, _) = from.record().await.map_err(|why| format!("{from}: {why}"))?;
+        let again = from.record().await.map_err(|why| format!("{from}: {why}"))?;
         if again != record {
             return Err(format!(
                 "{from} was changed while it was copied: remove {to}, and try again when no changes are being made"
@@ -225,14 +225,12 @@ impl BrokerUrl {
         }
     }
 
-    /// The record, and the number of nodes that use it (always 0 for Raft).
-    async fn record(&self) -> Result<(Record, usize), String> {
+    async fn record(&self) -> Result<Record, String> {
         match self {
             Self::External { place, .. } => {
-                let found = RecordStore::open(place).await?.read().await?;
-                Ok((found.record, found.nodes.len()))
+                Ok(RecordStore::open(place).await?.read().await?.record)
             }
-            Self::Raft { dir, addr } => Ok((raft::read_record(dir, addr).await?, 0)),
+            Self::Raft { dir, addr } => raft::read_record(dir, addr).await,
         }
     }
 

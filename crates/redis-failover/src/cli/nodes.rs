@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::exchange::{NoAnswer, REFUSED, Recipient, exchange, send, until_ctrl_c};
 use super::login::{self, NodeLogin};
+use super::membership::Membership;
 use super::node_answer::NodeAnswer;
 use super::output::clean;
 use super::{Environment, Exit, Failure};
@@ -37,6 +38,8 @@ const ADDR_DEFAULT: &str = "127.0.0.1:11000";
 
 /// Maximum time until a node begins to answer a simple question.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a change other than a switchover or failover. A node answers it within 10 s.
+pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// After this time without a sign of life, the next node is tried as well.
 const HEAD_START: Duration = Duration::from_millis(500);
 /// For how long the node that was put first needs no new sign of life.
@@ -51,6 +54,7 @@ const UNREACHABLE_FOR: Duration = Duration::from_secs(60);
 pub(super) struct Nodes {
     /// In the order in which they are tried.
     addrs: RefCell<Vec<HttpAddr>>,
+    membership: Membership,
     /// When the first of them was put there.
     chosen_at: Cell<Option<Instant>>,
     /// When each node last could not be reached.
@@ -122,6 +126,7 @@ impl Nodes {
                 Err(origin.error("no node is named: write http://host:port"))
             }
             Ok(addrs) => Ok(Self {
+                membership: Membership::of(&addrs),
                 addrs: RefCell::new(addrs),
                 chosen_at: Cell::default(),
                 unreachable: RefCell::default(),
@@ -144,6 +149,15 @@ impl Nodes {
     /// If no node answers, or one refuses.
     pub(super) async fn get(&self, path: &str) -> Result<NodeAnswer, Failure> {
         self.ask(&Method::GET, path, None, READ_TIMEOUT).await
+    }
+
+    /// Asks this node first from now on, if it answers and belongs to the cluster. Returns whether it does.
+    pub(super) async fn switch_to(&self, node: &HttpAddr) -> bool {
+        let is_member = self.may_ask(node) && self.greet(node, READ_TIMEOUT).await.is_ok();
+        if is_member {
+            self.put_first(node);
+        }
+        is_member
     }
 
     /// Sends a request with an optional JSON `body`. Each node has up to `limit` to begin its answer.
@@ -224,13 +238,22 @@ impl Nodes {
         nodes: &[HttpAddr],
         limit: Duration,
     ) -> Result<HttpAddr, Vec<(HttpAddr, String)>> {
-        let attempts = nodes.iter().map(async |node| {
+        first_success(nodes.iter().map(|node| self.greet(node, limit)), HEAD_START).await
+    }
+
+    /// Returns the node if it answers and may belong to the cluster, or else with the reason.
+    async fn greet(
+        &self,
+        node: &HttpAddr,
+        limit: Duration,
+    ) -> Result<HttpAddr, (HttpAddr, String)> {
+        let no_answer =
             match exchange(self.recipient(node), &Method::GET, "/v1/cluster", None, limit).await {
-                Ok(_) => Ok(node.clone()),
-                Err(no_answer) => Err(self.note_silence(node, no_answer)),
-            }
-        });
-        first_success(attempts, HEAD_START).await
+                Ok((_, body)) if self.membership.admits(node, &body) => return Ok(node.clone()),
+                Ok(_) => NoAnswer::NotSent("it belongs to another cluster".to_owned()),
+                Err(no_answer) => no_answer,
+            };
+        Err(self.note_silence(node, no_answer))
     }
 
     /// Remembers that a node could not be reached, and returns it with the reason.
@@ -254,7 +277,7 @@ impl Nodes {
                     return Ok((node, response.into_body()));
                 }
                 Ok(response) if response.status() == StatusCode::CONFLICT => {
-                    silent.push((node, "too many clients listen to it".to_owned()));
+                    silent.push((node, "it has too many event subscribers".to_owned()));
                 }
                 Ok(response) => {
                     silent.push((node, format!("it answers with {}", response.status())));
@@ -282,7 +305,7 @@ impl Nodes {
 
     /// Whether a node that another one names may be asked. The token crosses a network without TLS only if the user named
     /// a node to which it does.
-    pub(super) fn may_ask(&self, node: &HttpAddr) -> bool {
+    fn may_ask(&self, node: &HttpAddr) -> bool {
         let failed_at = self.unreachable.borrow().get(&node.to_string()).copied();
         let is_as_open = |known: &HttpAddr| {
             !known.is_tls && (node.addr.is_loopback() || !known.addr.is_loopback())
@@ -293,8 +316,13 @@ impl Nodes {
                 || self.addrs.borrow().iter().any(is_as_open))
     }
 
+    /// Whether this node is asked first, as the one that answered last.
+    pub(super) fn is_first(&self, node: &HttpAddr) -> bool {
+        self.addrs.borrow().first() == Some(node)
+    }
+
     /// Asks this node first from now on.
-    pub(super) fn put_first(&self, node: &HttpAddr) {
+    fn put_first(&self, node: &HttpAddr) {
         move_to_front(&mut self.addrs.borrow_mut(), node);
         self.chosen_at.set(Some(Instant::now()));
     }
@@ -340,12 +368,10 @@ fn no_answer_message(silent: &[(HttpAddr, String)]) -> String {
     let each = silent.iter().map(|(node, why)| format!("{node} ({why})"));
     // A node that hangs or has another certificate still runs. A second one must not be started beside it.
     let advice = match silent.iter().all(|(_, why)| why == REFUSED) {
-        true => {
-            ": start one with redis-failover -masters=HOST:PORT, or name one that runs with --nodes"
-        }
+        true => ": start the node, or name one that runs with --nodes",
         false => "; --nodes can name others",
     };
-    format!("no node can be asked at {}{advice}", each.collect::<Vec<_>>().join(", "))
+    format!("cannot reach a node at {}{advice}", each.collect::<Vec<_>>().join(", "))
 }
 
 /// The node for a URL, or for an address to listen on.

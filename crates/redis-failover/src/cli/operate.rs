@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::answers::{OneGroup, ReadMetadata, ShownCluster, ShownGroup, ShownGroups};
 use super::consent::{self, Consent, Preview};
 use super::node_answer::NodeAnswer;
-use super::nodes::{self, Nodes, segment};
+use super::nodes::{self, CHANGE_TIMEOUT, Nodes, segment};
 use super::output::{self, Output};
 use super::{Environment, Failure};
 use crate::config::{ConfigError, Origin};
@@ -23,9 +23,6 @@ const GROUP: &str = "group";
 const INSTANCE: &str = "instance";
 const FOR: &str = "for";
 const UNTIL: &str = "until";
-
-/// A node answers such a change within 10 s.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How a command that changes something talks to nodes and people.
 #[derive(Clone, Debug)]

@@ -1,17 +1,14 @@
 //! Groups as nodes show them, for commands that change who acts on them.
 
-use std::time::Duration;
-
 use failover_core::addr::Addr;
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::answers::OneGroup;
 use super::node_answer::NodeAnswer;
-use super::nodes::{Nodes, segment};
+use super::nodes::{CHANGE_TIMEOUT, Nodes, segment};
 use super::{Exit, Failure};
-
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A group as a node reports it. Other fields are ignored.
 #[derive(Clone, Debug, Deserialize)]
@@ -31,11 +28,6 @@ pub(super) struct OurInstance {
     how: String,
 }
 
-#[derive(Deserialize)]
-struct OneOurGroup {
-    group: OurGroup,
-}
-
 impl OurGroup {
     /// One group as a node shows it.
     pub(super) async fn answer(nodes: &Nodes, name: &str) -> Result<NodeAnswer, Failure> {
@@ -43,7 +35,7 @@ impl OurGroup {
     }
 
     pub(super) async fn get(nodes: &Nodes, name: &str) -> Result<Self, Failure> {
-        Self::answer(nodes, name).await?.read().map(|OneOurGroup { group }| group)
+        Self::answer(nodes, name).await?.read().map(|OneGroup { group }| group)
     }
 
     /// Pauses the group on the nodes while another program manages it.

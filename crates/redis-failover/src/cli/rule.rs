@@ -2,10 +2,13 @@
 
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command};
+use failover_core::addr::Addr;
 use hyper::Method;
 use serde_json::{Map, json};
 
+use super::answers::{OneGroup, ShownGroup};
 use super::consent::Preview;
+use super::node_answer::NodeAnswer;
 use super::nodes::segment;
 use super::operate::{self, ChangeRequest, Expiry, Operator};
 use super::output::{Output, clean, format_time};
@@ -59,7 +62,20 @@ pub(super) fn read(
         let title = format!("rule for {instance} in {group}");
         let plan = Preview { title, steps: vec![effect.clone()], warnings: Vec::new() };
         let answer = operator.change(&change, &plan, output).await?;
+        let effect = match remaining_rule(&answer, &instance).filter(|_| rule == NONE) {
+            Some(rule) => format!(
+                "{instance} still has the rule {rule} of the configuration file: remove it there"
+            ),
+            None => effect,
+        };
         answer.print(output, || clean(&format!("{effect}.")));
         Ok(Exit::Done)
     })))
+}
+
+/// The rule that an instance has after the change.
+fn remaining_rule(answer: &NodeAnswer, instance: &str) -> Option<String> {
+    let OneGroup::<ShownGroup> { group } = answer.read().ok()?;
+    let addr = instance.parse::<Addr>().ok()?.to_string();
+    group.instances.into_iter().find(|one| one.addr == addr)?.rule
 }

@@ -175,7 +175,7 @@ impl Sentinel {
     }
 
     /// Whether this is a node of this program, which answers like a Sentinel.
-    async fn is_node(&mut self) -> Result<bool, String> {
+    pub(super) async fn is_node(&mut self) -> Result<bool, String> {
         let info = self.ask(&["INFO", "server"]).await?;
         Ok(text(&info).is_some_and(|info| info.contains("\nredis_failover_version:")))
     }

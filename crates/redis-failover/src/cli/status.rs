@@ -192,7 +192,7 @@ fn instance_row(group: &ShownGroup, instance: &ShownInstance, now: Time) -> Row 
             behind.into(),
             takes_over.into(),
         ],
-        notes: note.map(|why| format!("cannot take over: {why}").into()).into_iter().collect(),
+        notes: note.map(|why| format!("cannot take over: it {why}").into()).into_iter().collect(),
     }
 }
 
@@ -207,7 +207,7 @@ mod tests {
     fn instance(addr: &str, role: &str, state: &str, why_not: Option<&str>) -> Value {
         json!({
             "addr": addr, "role": role, "state": state, "how": if state == "up" { "replied" } else { "refusing" },
-            "since_at": "2026-01-31T12:00:00Z", "lag_bytes": 2_100, "link": null, "rule": null, "location": null,
+            "since_at": "2026-01-31T12:00:00Z", "lag_bytes": 2_100, "rule": null, "location": null,
             "eligible": why_not.is_none(), "not_eligible_because": why_not,
         })
     }
@@ -284,7 +284,7 @@ mod tests {
         let instances = [
             instance("10.0.0.1:6379", "master", "up", Some("is the master")),
             instance("10.0.0.2:6379", "replica", "up", None),
-            instance("10.0.0.3:6379", "replica", "up", Some("its priority is 0")),
+            instance("10.0.0.3:6379", "replica", "up", Some("has priority 0")),
             instance("10.0.0.4:6379", "master", "down", Some("is down since 10 s")),
         ];
         let successor = Some("10.0.0.2:6379".to_owned());
@@ -299,7 +299,7 @@ mod tests {
                 "up     10 s  10.0.0.1:6379  master",
                 "up     10 s  10.0.0.2:6379  replica     2.1 kB  first",
                 "up     10 s  10.0.0.3:6379  replica     2.1 kB  no",
-                "       cannot take over: its priority is 0",
+                "       cannot take over: it has priority 0",
                 "DOWN   10 s  10.0.0.4:6379  old master  2.1 kB  no",
             ]
         );

@@ -18,11 +18,12 @@ use serde::Deserialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
+use super::consent::{self, Consent, Preview};
 use super::nodes::{self, Nodes};
 use super::ours::{OurGroup, refused};
 use super::output::{self, Output, clean};
 use super::sentinels::{self, Monitored, Sentinel, SentinelAccess};
-use super::{Environment, Exit, Failure, Job, Parsed, consent};
+use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::ConfigError;
 use crate::hello::Hello;
 use crate::plural::counted;
@@ -37,11 +38,13 @@ const GONE: &str = "gone";
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
+const WITHOUT_BACK: &str = "run the command without --back to let the nodes act";
+
 const AFTER_HELP: &str = "\
 The nodes must know the group; redis-failover import registers it. Afterwards the Sentinels continue to answer clients.
 Stop them one by one, and do not start them again from their old files. --back lets them act again.
 If the command is interrupted, everything is undone. If it is killed, run it again, in either direction.
-Exit status: 0 done, 1 no answer, 2 bad arguments, 3 refused and undone, 4 outcome unknown.";
+Exit status: 0 done, 1 no answer, 2 bad arguments, 3 refused (the message says who acts), 4 outcome unknown.";
 
 pub(super) fn command() -> Command {
     Command::new("takeover")
@@ -72,7 +75,8 @@ struct Takeover {
     group: String,
     gone: Vec<Addr>,
     output: Output,
-    matches: ArgMatches,
+    consent: Consent,
+    is_back: bool,
 }
 
 /// One group on one Sentinel.
@@ -94,18 +98,15 @@ pub(super) fn read(
         group: matches.get_one::<String>(GROUP).cloned().unwrap_or_default(),
         gone: sentinels::addrs(matches, GONE)?,
         output: Output::read(matches, environment),
-        matches: matches.clone(),
+        consent: Consent::read(matches),
+        is_back: matches.get_flag(BACK),
     };
     Ok(Parsed::Job(Job::with_output(takeover.output.clone(), async |_| takeover.run().await)))
 }
 
 impl Takeover {
     async fn run(self) -> Result<Exit, Failure> {
-        let done = if self.matches.get_flag(BACK) {
-            self.to_sentinels().await?
-        } else {
-            self.to_nodes().await?
-        };
+        let done = if self.is_back { self.to_sentinels().await? } else { self.to_nodes().await? };
         match self.output.json {
             true => OurGroup::answer(&self.nodes, &self.group).await?.print_json(&self.output),
             false => drop(self.output.print(&clean(&done))),
@@ -123,30 +124,22 @@ impl Takeover {
         if armed == 0 && group.status == "active" {
             return Ok(format!("The nodes act on {} already, and no Sentinel does.", group.name));
         }
-        if let Some(why) = why_not_ready(&group, &sentinel_groups)
-            .or_else(|| why_master_uncertain(&group, &sentinel_groups))
-        {
+        // After a run that was killed nobody may act. Then a dead master is a reason to hurry.
+        let not_ready = why_not_ready(&group, &sentinel_groups).filter(|_| armed > 0);
+        if let Some(why) = not_ready.or_else(|| why_master_uncertain(&group, &sentinel_groups)) {
             return Err(refused_without_change(why));
         }
-        let mut plan = vec![format!(
-            "The group {} (master {}) is handed over to the nodes:",
-            group.name, group.master
-        )];
-        if !group.is_paused() {
-            plan.push(
-                "- The nodes pause the group, since they must not act together with the Sentinels."
-                    .to_owned(),
-            );
-        }
-        plan.push(format!(
-            "- {} will get an unreachable quorum, which prevents failovers.",
-            listed(&sentinel_groups)
-        ));
-        plan.push(
-            "- When all of them have it and no failover is in progress, the nodes act.".to_owned(),
-        );
-        plan.push("In between no failover is possible, usually for less than a second.".to_owned());
-        consent::ask(&self.matches, &plan)?;
+        let pause =
+            "The nodes pause the group, since they must not act together with the Sentinels.";
+        let mut steps = Vec::from_iter((!group.is_paused()).then(|| pause.to_owned()));
+        steps.extend([
+            format!(
+                "{} will get an unreachable quorum, which prevents failovers.",
+                listed(&sentinel_groups)
+            ),
+            "When all of them have it and no failover is in progress, the nodes act.".to_owned(),
+        ]);
+        self.confirm(&group, "the nodes", steps)?;
         let mut signals = signals();
         self.pause(&group).await?;
         let mut changed = Vec::new();
@@ -187,23 +180,24 @@ impl Takeover {
                 group.name
             ));
         }
+        let mut may_act = sentinel_groups.iter().any(is_armed);
         if let Some(why) = group.problems().into_iter().next() {
-            return Err(refused_without_change(why));
+            return Err(refused_without_change(match group.is_paused() && !may_act {
+                true => {
+                    format!("{why}. Neither the nodes nor the Sentinels act now: {WITHOUT_BACK}")
+                }
+                false => why,
+            }));
         }
-        let plan = [
-            format!(
-                "The group {} (master {}) is handed over to its Sentinels:",
-                group.name, group.master
-            ),
-            "- The nodes pause the group. They continue to watch it and to answer clients."
+        let steps = vec![
+            "The nodes pause the group. They continue to watch it and to answer clients."
                 .to_owned(),
-            format!("- {} will be told the current master.", listed(&sentinel_groups)),
-            "- When all of them see it, they get their old quorums, and act.".to_owned(),
+            format!("{} will be told the current master.", listed(&sentinel_groups)),
+            "When all of them see it, they get their old quorums, and act.".to_owned(),
         ];
-        consent::ask(&self.matches, &plan)?;
+        self.confirm(&group, "its Sentinels", steps)?;
         let mut signals = signals();
         self.pause(&group).await?;
-        let mut may_act = sentinel_groups.iter().any(is_armed);
         let armed = tokio::select! {
             armed = self.arm(&mut may_act) => armed,
             () = interrupted(&mut signals) => Err("the command was interrupted".to_owned()),
@@ -212,6 +206,14 @@ impl Takeover {
             return Err(self.roll_back_to_nodes(&group, may_act, &why).await);
         }
         Ok(format!("The Sentinels act on {}, and the nodes only watch it.", group.name))
+    }
+
+    /// Shows the plan, and returns `Ok` if the user agrees.
+    fn confirm(&self, group: &OurGroup, to: &str, steps: Vec<String>) -> Result<(), Failure> {
+        let title =
+            format!("The group {} (master {}) is handed over to {to}:", group.name, group.master);
+        let gap = "in between no failover is possible, usually for less than a second";
+        self.consent.ask(&Preview { title, steps, warnings: vec![gap.to_owned()] }, &self.output)
     }
 
     /// A node without a stored record would register the configured group again after a restart.
@@ -294,21 +296,31 @@ impl Takeover {
     /// Pauses the group as soon as the present operation has ended. This replaces an ordinary pause, which may end by itself.
     async fn pause(&self, group: &OurGroup) -> Result<(), Failure> {
         let until = Instant::now() + SETTLE_TIMEOUT;
-        loop {
-            let now = OurGroup::get(&self.nodes, &group.name).await?;
+        let mut may_be_paused = false;
+        let failure = loop {
+            let now = match OurGroup::get(&self.nodes, &group.name).await {
+                Ok(now) => now,
+                Err(failure) => break failure,
+            };
+            let why = "Sentinels act on it; see redis-failover takeover";
+            let Err(failure) = now.pause_for_others(&self.nodes, why).await else { return Ok(()) };
             let is_busy = matches!(now.status.as_str(), "failing_over" | "switching_over");
-            match now
-                .pause_for_others(&self.nodes, "Sentinels act on it; see redis-failover takeover")
-                .await
-            {
-                Ok(()) => return Ok(()),
-                // The request can be repeated.
-                Err(failure) if !is_busy && failure.exit != Exit::Unknown => return Err(failure),
-                Err(failure) if Instant::now() > until => return Err(failure),
-                Err(_) => {}
+            let is_unknown = failure.exit == Exit::Unknown;
+            may_be_paused |= is_unknown;
+            if !(is_busy || is_unknown) || Instant::now() > until {
+                break failure;
             }
             sleep(POLL).await;
+        };
+        if !may_be_paused {
+            return Err(failure);
         }
+        let message = format!(
+            "{}. The nodes may have paused the group, and no Sentinel was changed, so a dead master may not be replaced: \
+             run the command again",
+            failure.message
+        );
+        Err(Failure::new(Exit::Unknown, message))
     }
 
     /// Makes sure that all Sentinels have the present master, and then lets them act. Sets `may_act` before one may.

@@ -156,8 +156,8 @@ fn updates(nodes: &Nodes) -> impl Stream<Item = ScreenUpdate> {
         Some(match cluster {
             // Only the leader knows why nothing is done.
             Ok(cluster) => {
-                let leader = cluster.content.leader_http().filter(|http| nodes.may_ask(http));
-                let stays = leader.is_none_or(|leader| *leader == events.node);
+                let is_from_leader = cluster.leader.as_ref() == Some(&cluster.node);
+                let stays = !is_from_leader || nodes.is_first(&events.node);
                 (ScreenUpdate::Cluster(cluster), (stays.then_some(events), again_at))
             }
             Err(failure) => (ScreenUpdate::Lost(failure.message), (Some(events), again_at)),

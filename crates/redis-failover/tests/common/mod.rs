@@ -46,6 +46,7 @@ pub mod netns;
 pub mod node;
 pub mod pen;
 pub mod ports;
+pub mod pretended;
 pub mod scenario;
 pub mod script;
 pub mod secure;

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::common::child::{self, Owned};
 use crate::common::daemon::Ended;
 use crate::common::ports::Port;
+use crate::common::pretended::{self, http};
 use crate::common::scenario::{wait_for_diagnosis, wait_for_failover};
 use crate::common::terminal::Terminal;
 use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
@@ -54,8 +55,8 @@ fn commands_explain_that_no_node_runs_or_no_group_is_monitored() {
         assert_eq!(
             ended.stderr,
             format!(
-                "redis-failover: no node can be asked at {nobody} (connection refused): start one with redis-failover \
-                 -masters=HOST:PORT, or name one that runs with --nodes\n"
+                "redis-failover: cannot reach a node at {nobody} (connection refused): start the node, or name one that runs \
+                 with --nodes\n"
             )
         );
     }
@@ -255,6 +256,41 @@ fn commands_pause_a_group_set_rules_and_show_its_history() {
     ends(&nodes, &["forget", &name, &name, "--yes"], 0);
 }
 
+#[test]
+fn removing_a_rule_says_that_the_configured_one_applies() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (master, replica) = (group.master.addr(), group.replicas[0].addr());
+    let file = group.master.dir().join("failover.toml");
+    let text = format!(
+        "[[group]]\nname = 'cache'\nmaster = '{master}'\n[[group.instance]]\naddr = '{replica}'\nrule = 'prefer'"
+    );
+    std::fs::write(&file, text).expect("the directory is ours");
+    let daemon = Daemon::start(&[&format!("-config={}", file.display())]);
+    daemon.wait_until_healthy("cache", &group.addrs());
+    let said =
+        ends(&daemon.http().to_string(), &["rule", "cache", &replica, "none", "--yes"], 0).stdout;
+    assert!(said.contains("still has the rule prefer of the configuration file"), "{said}");
+}
+
+/// Through a tunnel, the address of the remote leader leads to a node on the user's host.
+#[test]
+fn a_node_of_another_cluster_at_the_address_of_the_leader_is_not_asked() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (local, name) = (guard(&group, &[]), group.master.addr());
+    let http_addr = local.http().to_string();
+    let leader = json!({ "id": "far:2", "http": http_addr, "role": "leader", "reachable": true });
+    let cluster = json!({ "node": "far:1", "leader": "far:2", "as_of": "2099-01-01T00:00:00Z", "members": [leader] });
+    let refusal = json!({ "error": { "code": "no_leader", "message": "ask the leader", "leader": http_addr } });
+    let tunnel = pretended::node(&cluster, Some(http("503 Service Unavailable", &refusal)));
+    for args in
+        [&["switchover", &name, "--yes"][..], &["rule", &name, &name, "never", "--for=1h", "--yes"]]
+    {
+        assert!(ends(&tunnel, args, 1).stderr.contains("ask the leader"), "{args:?}");
+    }
+    let view = local.group(&name).expect("it is known");
+    assert!(view["master"] == name && !view.to_string().contains("never"), "{view:#}");
+}
+
 /// A node that shows that it is alive, and then gives this answer. The thread returns the request that got it.
 fn pretend(answer: String) -> (String, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
@@ -271,14 +307,6 @@ fn pretend(answer: String) -> (String, JoinHandle<String>) {
         reply(answer)
     });
     (addr, asked)
-}
-
-fn http(status: &str, body: &Value) -> String {
-    let body = body.to_string();
-    format!(
-        "HTTP/1.1 {status}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
-        body.len()
-    )
 }
 
 #[test]

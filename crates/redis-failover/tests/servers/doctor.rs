@@ -151,7 +151,7 @@ fn errors_of_the_doctor_command_have_a_message_and_an_exit_status() {
     let at = url(&daemon);
     let ended = Daemon::run(&["doctor", "--addr", &at], &[]);
     assert_eq!(ended.code(), 0, "{}", ended.stderr);
-    assert!(ended.stdout.contains("guards no group"), "{}", ended.stdout);
+    assert!(ended.stdout.contains("monitors no group"), "{}", ended.stdout);
 
     // Three cases: nothing listens; the process that listens does not speak HTTP; the node does not
     // know the group.

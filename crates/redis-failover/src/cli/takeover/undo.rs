@@ -2,9 +2,10 @@
 
 use failover_core::addr::Addr;
 
-use super::{ChangedQuorum, SentinelGroup, Takeover};
+use super::{ChangedQuorum, SentinelGroup, Takeover, WITHOUT_BACK};
 use crate::cli::Failure;
 use crate::cli::ours::{OurGroup, refused};
+use crate::command_line::quoted;
 
 impl Takeover {
     /// Restores the quorums of the Sentinels, unless the nodes were told to act in the meantime. `before` is what the Sentinels
@@ -22,13 +23,15 @@ impl Takeover {
         let mut left = Vec::new();
         for (addr, name, quorum) in changed {
             if let Err(why) = self.restore_quorum(addr, name, *quorum).await {
-                left.push(format!("{addr} (group {name}, quorum {quorum}: {why})"));
+                let (port, quorum) = (addr.port().to_string(), quorum.to_string());
+                let words =
+                    ["-h", addr.host(), "-p", &port, "SENTINEL", "SET", name, "quorum", &quorum];
+                left.push(format!("{why}: run redis-cli {}", quoted(&words)));
             }
         }
         if !left.is_empty() {
             return refused(format!(
-                "{why}. These Sentinels could not be told to act again, and the nodes do not act: {}. Run on each: \
-                 redis-cli SENTINEL SET NAME quorum N",
+                "{why}. The nodes do not act, and some Sentinels could not be enabled again: {}",
                 left.join("; ")
             ));
         }
@@ -37,7 +40,7 @@ impl Takeover {
                 format!("{why}. Everything was undone: the Sentinels act, and the nodes do not")
             }
             Some(stopped) => format!(
-                "{why}. The nodes do not act, and the Sentinel {} was stopped before and stays stopped, so a dead master may \
+                "{why}. The nodes do not act, and the Sentinel {} was already disabled and stays so, so a dead master may \
                  not be replaced. Run the command again, in either direction",
                 stopped.sentinel.addr
             ),
@@ -76,7 +79,7 @@ impl Takeover {
                 "{why}. Everything was undone: the nodes act, and the Sentinels do not"
             )),
             Err(failure) => refused(format!(
-                "{why}. The Sentinels do not act, and the nodes could not be told to: {}. Run redis-failover takeover",
+                "{why}. The Sentinels do not act, and the nodes could not be told to: {}; {WITHOUT_BACK}",
                 failure.message
             )),
         }

@@ -14,6 +14,7 @@ use crate::common::child::{self, Owned};
 use crate::common::daemon::{Ended, instance};
 use crate::common::encrypted::Encrypted;
 use crate::common::ports::Port;
+use crate::common::pretended;
 use crate::common::scenario::{holds_for, switch_over};
 use crate::common::terminal::Terminal;
 use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
@@ -211,7 +212,7 @@ fn a_takeover_that_a_sentinel_refuses_is_undone_and_says_who_acts() {
 
     // An earlier run was killed after it had stopped one Sentinel.
     tell(0, "SENTINEL SET cache quorum 1000002");
-    assert_ends(&run(&["takeover", "cache"]), 3, "was stopped before and stays stopped");
+    assert_ends(&run(&["takeover", "cache"]), 3, "was already disabled");
     assert_acting(2, "paused");
 
     tell(2, obey);
@@ -224,6 +225,42 @@ fn a_takeover_that_a_sentinel_refuses_is_undone_and_says_who_acts() {
     assert_eq!(node.post("/v1/groups/cache/pause", "{}").status, 200);
     assert_ends(&run(&["takeover", "--back", "cache"]), 3, "stays paused");
     assert_acting(0, "paused");
+}
+
+#[test]
+fn a_takeover_that_left_nobody_acting_says_so_and_is_completed_after_the_master_died() {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let sentinel = Sentinel::start(ServerKind::Redis, &group, 1, "");
+    wait_until("the Sentinel answers", PATIENCE, || sentinel.master());
+    let mut cluster = Cluster::plan(1);
+    cluster.start_all();
+    let (node, run) = (cluster.node(0), |args: &[&str]| run(&sentinel, &cluster, args));
+    assert_ends(&run(&["import"]), 0, "monitored and paused");
+    wait_until_in_step(node, &group);
+    Talk::to(&sentinel.addr()).ask("SENTINEL SET cache quorum 1000001");
+
+    let dying = format!("--nodes={}", pretended::node(&node.get("/v1/groups/cache").json, None));
+    let from = format!("--from={}", sentinel.addr());
+    let ended = Daemon::run(&["takeover", "--back", &from, &dying, "--yes", "cache"], &[]);
+    assert_ends(&ended, 4, "The nodes may have paused the group");
+
+    group.master.kill9();
+    node.wait_for("cache", PATIENCE, |view| {
+        instance(view, &group.master.addr()).is_some_and(|seen| seen["state"] == "down")
+    });
+    assert_ends(&run(&["takeover", "--back", "cache"]), 3, "without --back");
+    assert_ends(&run(&["takeover", "cache"]), 0, "The nodes act on cache");
+    assert_eq!(cluster.wait_for_failover("cache")["new_master"], group.replicas[0].addr());
+}
+
+/// The node has taken the port of the last Sentinel, and a playbook runs again.
+#[test]
+fn nothing_is_imported_from_a_node() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (node, addr) = super::node(&group);
+    let (from, nodes) = (format!("--from={addr}"), format!("--nodes={}", node.http()));
+    assert_ends(&Daemon::run(&["import", &from, &nodes, "--yes"], &[]), 3, "not a Sentinel");
+    assert_eq!(node.group("cache").expect("it is known")["status"], "active");
 }
 
 #[test]
