@@ -175,7 +175,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
                         }
                     },
                     () = sleep_until(deadline) => return self.give_up(FrontReply::NotInTime),
-                    Ok(()) = route.changed() => continue,
+                    Ok(()) = route.changed() => {
+                        self.relay.note_delay();
+                        continue;
+                    }
                 }
             }
             if !may_wait {

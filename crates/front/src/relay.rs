@@ -95,6 +95,8 @@ pub(crate) struct Relay<C> {
     write_failed: bool,
     /// The client sends nothing more.
     client_ended: bool,
+    /// The unsent writes were delayed by a change of server, so they are dropped if the client has closed its side.
+    writes_are_late: bool,
     /// The connection closes once all pending output is written to the client.
     is_closing: bool,
     /// A server has served the client since the last call of [`Self::take_progress`].
@@ -124,6 +126,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             is_for_reads: role != Role::Master,
             write_failed: false,
             client_ended: false,
+            writes_are_late: false,
             is_closing: false,
             has_progress: false,
         }
@@ -180,9 +183,15 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         if cannot_resume {
             return Err(CannotResume);
         }
+        self.note_delay();
         self.requests.leave(refused, waited)?;
         self.reservation.try_resize_if_large(self.requests.kept_bytes());
         Ok(())
+    }
+
+    /// Records that a change of server has delayed the unsent requests.
+    pub(crate) fn note_delay(&mut self) {
+        self.writes_are_late = true;
     }
 
     /// Whether a server is needed now: requests are ready to be sent, or the client expects messages.
@@ -279,6 +288,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         if !self.client_ended && !self.is_backed_up() {
             has_moved |= self.read_client(cx)?;
         }
+        if self.client_ended && (writes_wait || self.writes_are_late) {
+            // The client may have timed out, and may send these writes again on another connection.
+            self.requests.drop_unsent_writes();
+        }
         // A switchover takes less time than this thread may have waited for a processor. The old master would close the
         // connection without a refusal, and the write would be unknown.
         if is_outdated() {
@@ -286,6 +299,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
         if !leaves && !self.write_failed {
             has_moved |= self.write_server(cx, writes_wait)?;
+            self.writes_are_late = writes_wait;
         }
         self.flush_server(cx);
         let is_over =

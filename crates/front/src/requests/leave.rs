@@ -130,6 +130,22 @@ impl PendingRequests {
         scopes
     }
 
+    /// Removes the first unsent request that may be a write, and all that follows it. The client must have closed its side.
+    pub(crate) fn drop_unsent_writes(&mut self) {
+        let mut at = 0;
+        for (index, entry) in self.entries.iter().enumerate() {
+            // An entry without bytes has nothing to send, and is still owed a reply.
+            if at >= self.sent && entry.bytes > 0 && !entry.kind.is_repeatable() {
+                self.entries.truncate(index);
+                self.bytes.truncate(at);
+                self.sendable = at;
+                self.next = IncomingRequest { begin: at, at, ..IncomingRequest::default() };
+                return;
+            }
+            at += entry.bytes as usize;
+        }
+    }
+
     /// Answers all waiting requests with `reply`. Fails if they include a transaction or an incomplete request, or cannot
     /// be counted.
     pub(crate) fn give_up(&mut self, reply: FrontReply) -> Result<(), CannotResume> {

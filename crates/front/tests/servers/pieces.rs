@@ -202,3 +202,28 @@ async fn a_write_that_was_being_read_during_a_change_goes_to_the_new_master() {
     new.send("+PONG\r\n").await;
     new.expect("INCR a\r\n").await;
 }
+
+#[tokio::test]
+async fn a_write_is_dropped_if_its_client_disconnects_while_the_old_master_accepts_no_connection() {
+    let (route, known) = watch::channel(Route::to_master("silent:1"));
+    let (opened, mut servers) = mpsc::unbounded_channel();
+    let front = Front::new(Settings::default(), known).dial_with(move |addr| {
+        let (near, far) = duplex(1024);
+        let _ = opened.send(far);
+        async move {
+            if &*addr == "silent:1" {
+                std::future::pending::<()>().await;
+            }
+            Ok(Stream::Right(Box::new(near)))
+        }
+    });
+    let (near, far) = duplex(1024);
+    tokio::spawn(front.carry(near));
+    let mut client = Peer(far);
+    client.send("INCR a\r\n").await;
+    servers.recv().await.unwrap();
+    drop(client);
+    route.send_replace(Route::to_master("next:1"));
+    let mut next = servers.recv().await.unwrap();
+    assert_eq!(timeout(PATIENCE, next.read(&mut [0; 64])).await.unwrap().unwrap(), 0);
+}

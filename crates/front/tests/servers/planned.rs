@@ -163,3 +163,33 @@ async fn a_write_behind_a_blocking_request_runs_on_the_new_master() {
         client.expect(&format!("*2 $4 list $1 7 :{round}")).await;
     }
 }
+
+#[tokio::test]
+async fn held_writes_of_a_client_that_disconnected_are_dropped() {
+    let mut rig = Rig::start(Settings::default()).await;
+    let (mut gone, mut half_closed) = (rig.client().await, rig.client().await);
+    assert_eq!(gone.ask("PING").await, "+PONG");
+    rig.pause().await;
+    gone.send("INCR a").await;
+    drop(gone);
+    // The front cannot tell this client from one that is gone. It gets the replies up to its first write.
+    half_closed.send("GET a|INCR a|GET a").await;
+    half_closed.end().await;
+    half_closed.expect("$-1").await;
+    rig.switch_over().await;
+    assert_eq!(half_closed.line().await, "");
+    assert_eq!(rig.client().await.ask("INCR a").await, ":1");
+}
+
+#[tokio::test]
+async fn a_refused_write_of_a_client_that_disconnected_does_not_go_to_the_new_master() {
+    let mut rig = Rig::start(Settings::default()).await;
+    let mut client = rig.client().await;
+    rig.pause_unannounced().await;
+    client.send("INCR a").await;
+    client.end().await;
+    wait_for_blocked(&rig.master, 1).await;
+    rig.switch_over().await;
+    assert_eq!(client.line().await, "");
+    assert_eq!(rig.client().await.ask("INCR a").await, ":1");
+}
