@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::Shared;
 use crate::balancer::ServerAssignment;
@@ -35,6 +35,8 @@ pub(crate) struct ClientTask<C> {
     previous_server: Option<Arc<str>>,
     /// Whether the client has left a server before.
     has_left_server: bool,
+    /// Set during a change of master: when writes stop waiting for its end, and go to the last known master.
+    hold_ends: Option<Instant>,
     /// When requests started to wait for a server.
     held_since: Option<Instant>,
     /// The next pause of these requests. It also grows while a server accepts connections and ends them without a reply.
@@ -50,6 +52,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
             assignment: None,
             previous_server: None,
             has_left_server: false,
+            hold_ends: None,
             held_since: None,
             pause: RETRY_PAUSE,
         }
@@ -58,25 +61,15 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
     /// Serves the client until either side closes the connection.
     pub(crate) async fn run(&mut self) {
         let mut route = self.front.route.clone();
-        // Writes are no longer held once a planned change has taken longer than `hold_max`.
-        let mut may_hold_writes = true;
         loop {
-            let is_changing = self.is_changing(&route.borrow_and_update());
-            may_hold_writes |= !is_changing;
-            let writes_wait = is_changing && may_hold_writes;
+            let writes_wait = self.update_hold(&mut route);
             let event = if self.has_to_leave(&route.borrow()) {
                 // This path is rare. Without the box, the future of every client would reserve memory for a timer.
                 let answers = self.next_event(&mut route, writes_wait);
                 Box::pin(timeout(ANSWERS_TIMEOUT, answers)).await.unwrap_or(RelayEvent::ServerEnded)
-            } else if writes_wait {
-                let hold_max = self.front.settings.hold_max;
-                let Ok(event) =
-                    Box::pin(timeout(hold_max, self.next_event(&mut route, true))).await
-                else {
-                    may_hold_writes = false;
-                    continue;
-                };
-                event
+            } else if writes_wait && let Some(end) = self.hold_ends {
+                let event = self.next_event(&mut route, true);
+                Box::pin(timeout_at(end, event)).await.unwrap_or(RelayEvent::Changed)
             } else {
                 self.next_event(&mut route, false).await
             };
@@ -102,8 +95,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
         }
     }
 
-    fn is_changing(&self, route: &Route) -> bool {
-        route.is_changing && self.front.settings.role == Role::Master
+    /// Marks the route as seen, and returns whether writes wait for a change of master.
+    fn update_hold(&mut self, route: &mut watch::Receiver<Route>) -> bool {
+        let Shared { settings, change, .. } = &*self.front;
+        let is_changing = route.borrow_and_update().is_changing && settings.role == Role::Master;
+        self.hold_ends = is_changing
+            .then(|| self.hold_ends.unwrap_or_else(|| change.began() + settings.hold_max));
+        self.hold_ends.is_some_and(|end| Instant::now() < end)
     }
 
     /// Whether the client's server is no longer in the route, or refuses requests.
@@ -158,10 +156,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
         // Do not retry the previous server at once: the route will probably name its successor soon.
         let mut tried = Vec::from_iter(self.previous_server.take());
         loop {
-            let assignment = self.assign_server(&route.borrow_and_update(), &tried);
+            let writes_wait = self.update_hold(route);
+            let assignment = self.assign_server(&route.borrow(), writes_wait, &tried);
+            // A master that is being replaced may hang, and a write that it received would be unknown.
+            let is_in_doubt = self.has_left_server || self.hold_ends.is_some() && !writes_wait;
             if let Some(assignment) = assignment {
                 tokio::select! {
-                    opened = server::open(&assignment.server, &self.front.dial, &self.relay.session, self.has_left_server) => match opened {
+                    opened = server::open(&assignment.server, &self.front.dial, &self.relay.session, is_in_doubt) => match opened {
                         Ok(server) => {
                             self.relay.attach_server(server.stream, &server.messages)?;
                             self.assignment = Some(assignment);
@@ -196,8 +197,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
     }
 
     /// The next server to try.
-    fn assign_server(&self, route: &Route, tried: &[Arc<str>]) -> Option<ServerAssignment> {
-        if self.is_changing(route) && !self.relay.needs_server(true) {
+    fn assign_server(
+        &self,
+        route: &Route,
+        writes_wait: bool,
+        tried: &[Arc<str>],
+    ) -> Option<ServerAssignment> {
+        if writes_wait && !self.relay.needs_server(true) {
             return None;
         }
         let servers = route.servers(self.front.settings.role);

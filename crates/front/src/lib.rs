@@ -28,12 +28,13 @@
 //! | `requests`, `replies` | keeps unanswered requests; finds the boundaries of replies |
 //! | `session` | the connection state to restore on a new server |
 //! | `relay` | moves bytes between a client and its server |
-//! | `client_task` | moves one client to the next server |
+//! | `client_task`, `change_clock` | moves one client to the next server; when a change of master began |
 //! | `names`, `dial`, `server` | finds a server's addresses; opens a connection; restores the session on it |
 //! | `route`, `budget`, `balancer` | server addresses; memory for waiting requests; clients per server |
 
 mod balancer;
 mod budget;
+mod change_clock;
 mod client_task;
 mod command;
 mod dial;
@@ -59,6 +60,7 @@ pub use route::{Role, Route};
 
 use balancer::Balancer;
 use budget::MemoryBudget;
+use change_clock::ChangeClock;
 use client_task::ClientTask;
 use dial::Dial;
 
@@ -88,6 +90,7 @@ pub struct Front(Arc<Shared>);
 struct Shared {
     settings: Settings,
     route: watch::Receiver<Route>,
+    change: ChangeClock,
     dial: Dial,
     budget: Arc<MemoryBudget>,
     balancer: Arc<Balancer>,
@@ -102,7 +105,8 @@ impl Front {
 
     fn with(settings: Settings, route: watch::Receiver<Route>, dial: Dial) -> Self {
         let budget = Arc::new(MemoryBudget::new(settings.hold_bytes_max));
-        Self(Arc::new(Shared { settings, route, dial, budget, balancer: Arc::default() }))
+        let change = ChangeClock::new(route.clone());
+        Self(Arc::new(Shared { settings, route, change, dial, budget, balancer: Arc::default() }))
     }
 
     /// Opens server connections with `open` instead of plain TCP. `open` receives an address from the route. The front

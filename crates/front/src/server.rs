@@ -43,15 +43,15 @@ impl From<NotOpened> for SetupError {
     }
 }
 
-/// Connects. If the server replaces another one, `PING` first checks that it is ready.
+/// Connects. With `is_in_doubt`, `PING` first checks that the server is ready.
 pub(crate) async fn open(
     addr: &Arc<str>,
     dial: &Dial,
     session: &ClientSession,
-    replaces_server: bool,
+    is_in_doubt: bool,
 ) -> Result<Upstream, SetupError> {
     let mut server = Upstream { stream: dial.open(addr).await?, messages: Vec::new() };
-    if replaces_server || !session.is_new() {
+    if is_in_doubt || !session.is_new() {
         let restoring = restore_session(&mut server, session);
         timeout(RESTORE_TIMEOUT, restoring).await.unwrap_or(Err(SetupError::NotNow))?;
     }

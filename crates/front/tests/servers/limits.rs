@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failover_front::{Role, Route, Settings};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::rig::{Rig, wait_for_blocked};
 
@@ -194,4 +194,28 @@ async fn a_key_that_is_to_be_cached_is_tracked_by_the_server_that_reads_it() {
         rig.master.ask("INCR a").await;
         client.expect(">2 $10 invalidate *1 $1 a").await;
     }
+}
+
+#[tokio::test]
+async fn a_change_that_never_ends_holds_writes_once_for_all_clients() {
+    let rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
+    for (first, second) in [(":1", ":2"), (":3", ":4")] {
+        // No client is connected between the two changes.
+        rig.route.send_modify(|route| route.is_changing = false);
+        rig.route.send_modify(|route| route.is_changing = true);
+        for (expected, is_held) in [(first, true), (second, false)] {
+            let (mut client, begun) = (rig.client().await, Instant::now());
+            assert_eq!(client.ask("INCR a").await, expected);
+            assert_eq!(begun.elapsed() >= HOLD_MAX, is_held, "{expected}");
+            assert_eq!(client.ask("QUIT").await, "+OK");
+        }
+    }
+}
+
+#[tokio::test]
+async fn after_the_hold_a_new_client_sends_no_write_to_a_master_that_hangs() {
+    let rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
+    rig.master.suspend();
+    rig.route.send_modify(|route| route.is_changing = true);
+    assert!(rig.client().await.ask("INCR a").await.starts_with("-TRYAGAIN"));
 }
