@@ -99,7 +99,7 @@ pub(crate) struct Relay<C> {
     writes_are_late: bool,
     /// The connection closes once all pending output is written to the client.
     is_closing: bool,
-    /// A server has served the client since the last call of [`Self::take_progress`].
+    /// A server has served the client, or its oldest request has ended, since the last call of [`Self::take_progress`].
     has_progress: bool,
 }
 
@@ -185,6 +185,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
         self.note_delay();
         self.requests.leave(refused, waited)?;
+        // The time that the oldest request has waited ends with its reply, and does not count for the next ones.
+        self.has_progress |= self.requests.front_answers_next();
         self.reservation.try_resize_if_large(self.requests.kept_bytes());
         Ok(())
     }
@@ -241,7 +243,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         self.reservation.try_resize(self.requests.kept_bytes())
     }
 
-    /// Whether a server has served the client since the last call.
+    /// Whether a server has served the client, or its oldest request has ended, since the last call.
     pub(crate) fn take_progress(&mut self) -> bool {
         std::mem::take(&mut self.has_progress)
     }

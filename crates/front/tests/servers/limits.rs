@@ -50,6 +50,24 @@ async fn time_with_a_server_does_not_count_as_waiting_for_one() {
 }
 
 #[tokio::test]
+async fn a_request_does_not_inherit_the_deadline_of_an_unknown_write() {
+    let mut rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
+    let (mut later, mut pipelined) = (rig.client().await, rig.client().await);
+    rig.pause_unannounced().await;
+    later.send("INCR a").await;
+    pipelined.send("INCR a|EXISTS rig").await;
+    wait_for_blocked(&rig.master, 2).await;
+    rig.master.suspend();
+    sleep(HOLD_MAX).await;
+    rig.master.kill();
+    later.expect("-UNKNOWN").await;
+    later.send("INCR a").await;
+    rig.fail_over().await;
+    later.expect(":1").await;
+    pipelined.expect("-UNKNOWN :1").await;
+}
+
+#[tokio::test]
 async fn a_transaction_that_no_server_accepts_ends_its_connection() {
     let rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
     rig.route.send_replace(Route::to_master(&rig.replica.addr));
