@@ -79,8 +79,8 @@ pub(crate) struct Relay<C> {
     client_has_to_flush: bool,
     /// Bytes written to the server may still be buffered.
     server_has_to_flush: bool,
-    /// The number of subscription changes confirmed so far for the oldest unanswered request.
-    confirmed: usize,
+    /// The number of confirmations that the oldest unanswered request still gets; 0 before its first one.
+    confirmations_left: usize,
     /// When the oldest unanswered request may have started to block.
     blocked_since: Option<Instant>,
     /// The number of requests that the server refused because of its role or state.
@@ -118,7 +118,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             to_client: BytesMut::new(),
             client_has_to_flush: false,
             server_has_to_flush: false,
-            confirmed: 0,
+            confirmations_left: 0,
             blocked_since: None,
             refused: None,
             refused_now: None,
@@ -169,7 +169,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
         // The client may already have part of a reply, or some of several confirmations.
         let cannot_resume = !self.replies.is_between_replies() && self.frame != FrameKind::Refused
-            || self.confirmed > 0
+            || self.confirmations_left > 0
             || self.is_abandoned()
             || std::mem::take(&mut self.may_have_executed);
         let waited = self.blocked_since.take().map_or(Duration::ZERO, |since| since.elapsed());
@@ -469,10 +469,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
                     }
                     self.complete_request(is_error)?;
                 }
-                FrameKind::Confirmation { is_last: true } => {
-                    self.confirmed = 0;
-                    self.complete_request(false)?;
-                }
+                FrameKind::Confirmation { is_last: true } => self.complete_request(false)?,
                 FrameKind::Confirmation { is_last: false }
                 | FrameKind::Push
                 | FrameKind::Refused => {}

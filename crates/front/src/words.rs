@@ -6,26 +6,40 @@ use memchr::memchr;
 
 /// The words of a complete request in the array form; `None` for an inline request.
 pub(crate) fn words(request: &[u8]) -> Option<Vec<&[u8]>> {
+    let (count, mut rest) = word_count(request)?;
+    let mut words = Vec::with_capacity(count.min(16));
+    for _ in 0..count {
+        words.push(take_word(&mut rest)?);
+    }
+    Some(words)
+}
+
+/// The name of a request in the array form, and the number of its arguments, which are not parsed.
+pub(crate) fn name_and_argument_count(request: &[u8]) -> Option<(&[u8], usize)> {
+    let (count, mut rest) = word_count(request)?;
+    Some((take_word(&mut rest)?, count.checked_sub(1)?))
+}
+
+/// The number of words of a request, and the bytes from its first word on.
+fn word_count(request: &[u8]) -> Option<(usize, &[u8])> {
     let mut rest = request;
-    let mut count = loop {
+    loop {
         let (line, after) = line(rest)?;
         rest = after;
         match line {
             // Servers skip empty lines and empty requests.
             [] | [b'*', b'0'] | [b'*', b'-', ..] => {}
-            [b'*', digits @ ..] => break number(digits)?,
+            [b'*', digits @ ..] => return Some((number(digits)?, rest)),
             _ => return None,
         }
-    };
-    let mut words = Vec::with_capacity(count.min(16));
-    while count > 0 {
-        let (header, after) = line(rest)?;
-        let bytes = number(header.strip_prefix(b"$")?)?;
-        words.push(after.get(..bytes)?);
-        rest = after.get(bytes + 2..)?;
-        count -= 1;
     }
-    Some(words)
+}
+
+fn take_word<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (header, after) = line(rest)?;
+    let bytes = number(header.strip_prefix(b"$")?)?;
+    *rest = after.get(bytes + 2..)?;
+    after.get(..bytes)
 }
 
 /// Returns the first line without its line ending, and the remaining bytes.

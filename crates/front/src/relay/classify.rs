@@ -9,7 +9,7 @@ use crate::replies::{
     ReplyOrMessage, ReplyScanner, ServerRefusal, has_refusal, refusal, reply_or_message,
 };
 use crate::requests::{Entry, OwedReply};
-use crate::words::{line, words};
+use crate::words::{line, name_and_argument_count};
 
 /// The kind of a frame from the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,22 +123,24 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
 
     /// Handles the confirmation that a subscription began or ended.
     fn confirm(&mut self, word: &[u8], channel: Option<&[u8]>) -> FrameKind {
-        let asked = words(self.requests.head_bytes());
-        let name = asked.as_ref().and_then(|words| words.first().copied()).unwrap_or_default();
+        let (name, channels) =
+            name_and_argument_count(self.requests.head_bytes()).unwrap_or_default();
         // A server can also end a subscription without a request.
         if !name.eq_ignore_ascii_case(word) {
             self.session.record_subscription(word, channel.unwrap_or_default());
             return FrameKind::Push;
         }
-        let expected = match asked.map_or(0, |words| words.len() - 1) {
-            0 => self.confirmed + self.session.subscription_count(word).max(1),
-            channels => channels,
-        };
+        if self.confirmations_left == 0 {
+            self.confirmations_left = match channels {
+                0 => self.session.subscription_count(word).max(1),
+                channels => channels,
+            };
+        }
         if let Some(channel) = channel {
             self.session.record_subscription(word, channel);
         }
-        self.confirmed += 1;
-        FrameKind::Confirmation { is_last: self.confirmed >= expected }
+        self.confirmations_left -= 1;
+        FrameKind::Confirmation { is_last: self.confirmations_left == 0 }
     }
 
     /// Drops a refusal or a reply that follows one. These requests are sent to the next server in their original order.

@@ -1,8 +1,9 @@
 //! Any number of bytes passes through unchanged.
 
 use failover_front::Settings;
+use tokio::time::Instant;
 
-use crate::rig::Rig;
+use crate::rig::{PATIENCE, Rig};
 
 #[tokio::test]
 async fn long_values_and_long_pipelines_pass_unchanged() {
@@ -84,4 +85,23 @@ async fn a_script_that_types_its_commands_and_closes_its_side_gets_all_replies()
     client.end().await;
     client.expect("+OK :1 +PONG").await;
     assert_eq!(client.line().await, "");
+}
+
+/// Work for each channel that grows with their number would exceed the time limit.
+#[tokio::test]
+async fn one_request_may_begin_or_end_many_subscriptions() {
+    const CHANNELS: usize = 20_000;
+    let rig = Rig::start(Settings::default()).await;
+    let mut client = rig.client().await;
+    let channels: Vec<String> = (0..CHANNELS).map(|number| number.to_string()).collect();
+    for request in [format!("SUBSCRIBE {}", channels.join(" ")), "UNSUBSCRIBE".to_owned()] {
+        let begun = Instant::now();
+        client.send(&request).await;
+        // A confirmation has six lines.
+        for _ in 0..6 * CHANNELS {
+            assert_ne!(client.line().await, "");
+            assert!(begun.elapsed() < PATIENCE, "{}", &request[..11]);
+        }
+    }
+    assert_eq!(client.ask("PING").await, "+PONG");
 }
