@@ -66,7 +66,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
             let event = if self.has_to_leave(&route.borrow()) {
                 // This path is rare. Without the box, the future of every client would reserve memory for a timer.
                 let answers = self.next_event(&mut route, writes_wait);
-                Box::pin(timeout(ANSWERS_TIMEOUT, answers)).await.unwrap_or(RelayEvent::ServerEnded)
+                Box::pin(timeout(ANSWERS_TIMEOUT, answers)).await.unwrap_or(RelayEvent::LeaveServer)
             } else if writes_wait && let Some(end) = self.hold_ends {
                 let event = self.next_event(&mut route, true);
                 Box::pin(timeout_at(end, event)).await.unwrap_or(RelayEvent::Changed)
@@ -77,7 +77,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
                 RelayEvent::Finished => return,
                 RelayEvent::Changed => continue,
                 RelayEvent::ServerNeeded => true,
-                RelayEvent::ServerEnded => {
+                RelayEvent::LeaveServer => {
                     let left =
                         self.assignment.take().map(|assignment| Arc::clone(&assignment.server));
                     self.has_left_server = true;
@@ -128,7 +128,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
         let mut has_route_sender = true;
         poll_fn(|cx| {
             if leaves && self.relay.is_idle() {
-                return Poll::Ready(RelayEvent::ServerEnded);
+                return Poll::Ready(RelayEvent::LeaveServer);
             }
             if has_route_sender && let Poll::Ready(changed) = changed.as_mut().poll(cx) {
                 if changed.is_ok() {

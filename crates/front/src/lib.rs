@@ -126,7 +126,7 @@ impl Front {
     where
         C: AsyncRead + AsyncWrite + Unpin,
     {
-        let mut carrier = ClientTask::new(Arc::clone(&self.0), client);
-        async move { carrier.run().await }
+        let mut task = ClientTask::new(Arc::clone(&self.0), client);
+        async move { task.run().await }
     }
 }

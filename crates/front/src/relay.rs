@@ -53,8 +53,8 @@ pub(crate) enum RelayEvent {
     Finished,
     /// There is something to send, and no server.
     ServerNeeded,
-    /// The server closed the connection, or refused all requests that it was sent.
-    ServerEnded,
+    /// The server closed the connection, or the front leaves it after a refusal or a change of the route.
+    LeaveServer,
     /// The route changed, or the server refuses requests.
     Changed,
 }
@@ -83,14 +83,14 @@ pub(crate) struct Relay<C> {
     confirmations_left: usize,
     /// When the oldest unanswered request may have started to block.
     blocked_since: Option<Instant>,
-    /// The number of requests that the server refused because of its role or state.
-    refused: Option<usize>,
+    /// The position among the unanswered requests before which the server refused all, because of its role or state.
+    refused_until: Option<usize>,
     /// The last refusal in the current read.
-    refused_now: Option<ServerRefusal>,
+    last_refusal: Option<ServerRefusal>,
     /// The server may have been a master again for a moment after a refusal, and executed a later request.
     may_have_executed: bool,
     /// The front routes to replicas, so the refusal of a write is forwarded to the client.
-    is_for_reads: bool,
+    forwards_write_refusals: bool,
     /// Writing to the server failed, but replies may still be readable.
     write_failed: bool,
     /// The client sends nothing more.
@@ -120,10 +120,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             server_has_to_flush: false,
             confirmations_left: 0,
             blocked_since: None,
-            refused: None,
-            refused_now: None,
+            refused_until: None,
+            last_refusal: None,
             may_have_executed: false,
-            is_for_reads: role != Role::Master,
+            forwards_write_refusals: role != Role::Master,
             write_failed: false,
             client_ended: false,
             writes_are_late: false,
@@ -174,7 +174,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             || std::mem::take(&mut self.may_have_executed);
         let waited = self.blocked_since.take().map_or(Duration::ZERO, |since| since.elapsed());
         self.has_progress |= waited >= ACCEPTED_AFTER;
-        let refused = self.refused.take().unwrap_or_default();
+        let refused = self.refused_until.take().unwrap_or_default();
         self.replies = ReplyScanner::default();
         self.received = Vec::new();
         self.queued_settings = None;
@@ -203,13 +203,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
 
     /// Whether the server has nothing left to answer.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.requests.is_in_flight(self.refused.unwrap_or_default())
+        !self.requests.is_in_flight(self.refused_until.unwrap_or_default())
             && self.replies.is_between_replies()
     }
 
     /// Whether the server refused requests because of its role or state.
     pub(crate) fn is_refused(&self) -> bool {
-        self.refused.is_some()
+        self.refused_until.is_some()
     }
 
     /// Answers the waiting requests with an error, because no server accepts them.
@@ -414,20 +414,20 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             let mut read = ReadBuf::new(&mut shared[before..]);
             match Pin::new(server).poll_read(cx, &mut read) {
                 Poll::Pending => return Ok(false),
-                Poll::Ready(Err(_)) => return Err(RelayEvent::ServerEnded),
+                Poll::Ready(Err(_)) => return Err(RelayEvent::LeaveServer),
                 Poll::Ready(Ok(())) if read.filled().is_empty() => {
-                    return Err(RelayEvent::ServerEnded);
+                    return Err(RelayEvent::LeaveServer);
                 }
                 Poll::Ready(Ok(())) => {}
             }
             let end = before + read.filled().len();
             shared[..before].copy_from_slice(&self.received);
             self.received.clear();
-            self.refused_now = None;
+            self.last_refusal = None;
             let taken = self.forward_frames(cx, &shared[..end])?;
             self.received.extend_from_slice(&shared[taken..end]);
             // A server that refused a request gets no more requests.
-            if self.refused_now.is_some() { Err(RelayEvent::Changed) } else { Ok(true) }
+            if self.last_refusal.is_some() { Err(RelayEvent::Changed) } else { Ok(true) }
         })
     }
 

@@ -108,10 +108,10 @@ pub(crate) struct Malformed;
 pub(crate) struct CannotResume;
 
 impl PendingRequests {
-    /// With `is_read_only`, the front refuses writes even if the server is a master.
-    pub(crate) fn new(is_read_only: bool) -> Self {
+    /// With `refuses_writes`, the front refuses writes even if the server is a master.
+    pub(crate) fn new(refuses_writes: bool) -> Self {
         Self {
-            state: ConnectionState { is_read_only, ..ConnectionState::default() },
+            state: ConnectionState { refuses_writes, ..ConnectionState::default() },
             ..Self::default()
         }
     }

@@ -128,8 +128,8 @@ pub(crate) struct ConnectionState {
     pub(crate) wrote_elsewhere: bool,
     /// Keys were watched on a previous server.
     pub(crate) watched_elsewhere: bool,
-    /// The front routes to replicas. It may fall back to the master, which would accept writes.
-    pub(crate) is_read_only: bool,
+    /// The front refuses writes itself, because it may fall back from the replicas to the master, which would accept them.
+    pub(crate) refuses_writes: bool,
 }
 
 /// The reply that the front gives instead of the server. With [`FrontReply::WatchAborted`] the server discards the transaction.
@@ -138,14 +138,14 @@ pub(crate) fn reply_instead(
     in_transaction: bool,
     state: ConnectionState,
 ) -> Option<FrontReply> {
-    let ConnectionState { wrote_elsewhere, watched_elsewhere, is_read_only } = state;
+    let ConnectionState { wrote_elsewhere, watched_elsewhere, refuses_writes } = state;
     if kind == CommandClass::Replication {
         Some(FrontReply::Replication)
     } else if kind == CommandClass::Wait && wrote_elsewhere && !in_transaction {
         Some(FrontReply::WaitAfterChange)
     } else if kind == CommandClass::Exec && watched_elsewhere && in_transaction {
         Some(FrontReply::WatchAborted)
-    } else if kind.may_write() && is_read_only {
+    } else if kind.may_write() && refuses_writes {
         Some(FrontReply::ReadOnly)
     } else {
         None
@@ -164,7 +164,7 @@ impl FrontReply {
             }
             Self::NotInTime => b"-TRYAGAIN no server accepted the command within hold_max_ms: it was not executed\r\n",
             Self::NoRoom => {
-                b"-TRYAGAIN too many requests are waiting for a new master: this one was not executed\r\n"
+                b"-TRYAGAIN too many requests are waiting for a server: this one was not executed\r\n"
             }
             Self::NoTls => {
                 b"-NOTLS the front and the server do not agree on TLS: this was not executed. The log of the front says what to change\r\n"
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn an_address_for_reads_takes_no_writes() {
-        let state = ConnectionState { is_read_only: true, ..ConnectionState::default() };
+        let state = ConnectionState { refuses_writes: true, ..ConnectionState::default() };
         assert_eq!(reply_instead(CommandClass::Write, false, state), Some(FrontReply::ReadOnly));
         assert_eq!(reply_instead(CommandClass::Read, false, state), None);
         assert_eq!(

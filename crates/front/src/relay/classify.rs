@@ -32,12 +32,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         if is_error {
             let Some(end) = memchr(b'\n', frame) else { return Ok(None) };
             let refusal = refusal(&frame[..end]);
-            let is_answer = self.is_for_reads && refusal == Some(ServerRefusal::NotMaster);
+            let is_answer =
+                self.forwards_write_refusals && refusal == Some(ServerRefusal::NotMaster);
             if let Some(refusal) = refusal.filter(|_| !is_answer) {
                 self.note_refusal(refusal);
                 if frame.starts_with(b"-UNBLOCKED ") {
                     // The server closes the connection, and never runs the requests behind the one that blocked.
-                    self.refused = Some(usize::MAX);
+                    self.refused_until = Some(usize::MAX);
                 }
             }
         }
@@ -50,20 +51,20 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             match reply_or_message(frame) {
                 ReplyOrMessage::Incomplete => return Ok(None),
                 ReplyOrMessage::Push => return Ok(Some(FrameKind::Push)),
-                ReplyOrMessage::Subscription { word, channel } if self.refused.is_none() => {
+                ReplyOrMessage::Subscription { word, channel } if self.refused_until.is_none() => {
                     return Ok(Some(self.confirm(word, channel)));
                 }
                 ReplyOrMessage::Subscription { .. } | ReplyOrMessage::Reply => {}
             }
         }
         if kind == Some(CommandClass::Exec)
-            && !self.is_for_reads
+            && !self.forwards_write_refusals
             && is_complete(frame)
             && has_refusal(frame)
         {
             self.note_refusal(ServerRefusal::NotMaster);
         }
-        if self.refused.is_some() {
+        if self.refused_until.is_some() {
             // Other replies may follow in `frame`, and a frame without a complete line is classified again.
             return line(frame).map(|(first, _)| self.skip_refused(first)).transpose();
         }
@@ -116,8 +117,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// Records a refusal. This server gets no more requests.
     fn note_refusal(&mut self, refusal: ServerRefusal) {
         let none_read = refusal == ServerRefusal::TooManyClients;
-        self.refused.get_or_insert(if none_read { usize::MAX } else { 0 });
-        self.refused_now = Some(refusal);
+        self.refused_until.get_or_insert(if none_read { usize::MAX } else { 0 });
+        self.last_refusal = Some(refusal);
         self.may_have_executed &= refusal != ServerRefusal::NotMaster;
     }
 
@@ -146,11 +147,11 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// Drops a refusal or a reply that follows one. These requests are sent to the next server in their original order.
     /// `line` is the first line of the frame.
     fn skip_refused(&mut self, line: &[u8]) -> Result<FrameKind, RelayEvent> {
-        let refused = self.refused.unwrap_or_default();
+        let refused = self.refused_until.unwrap_or_default();
         let Some((index, entry)) = self.requests.next_for_server(refused) else {
             return Ok(FrameKind::Refused);
         };
-        self.refused = Some(index + 1);
+        self.refused_until = Some(index + 1);
         let is_harmless = entry.kind.is_repeatable() || entry.kind == CommandClass::ScriptCache;
         if is_harmless || line.starts_with(b"+QUEUED") || is_not_executed(line) {
             return Ok(FrameKind::Refused);
@@ -160,7 +161,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return Err(RelayEvent::Finished);
         }
         // On a replica, a published message reaches the wrong clients, and scripts and transactions cannot write.
-        self.may_have_executed |= self.refused_now != Some(ServerRefusal::NotMaster);
+        self.may_have_executed |= self.last_refusal != Some(ServerRefusal::NotMaster);
         Ok(FrameKind::Refused)
     }
 }

@@ -12,7 +12,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// Sends the front's own replies that are next in request order.
     pub(super) fn send_front_replies(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
         let mut has_replied = false;
-        while self.refused.is_none()
+        while self.refused_until.is_none()
             && self.replies.is_between_replies()
             && let Some(reply) = self.requests.take_front_reply()
         {
