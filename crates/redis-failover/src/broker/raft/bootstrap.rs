@@ -22,7 +22,7 @@ use super::{RaftBroker, lock};
 use crate::broker::repeated_message::{LOG_INTERVAL, RepeatedMessage};
 
 /// How often the other nodes are asked for their state.
-const HELLO_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const HELLO_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum time for their answer. It allows for nodes on different continents.
 pub(super) const HELLO_TIMEOUT: Duration = Duration::from_millis(500);
 /// Older answers are ignored.

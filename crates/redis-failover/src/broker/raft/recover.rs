@@ -6,14 +6,16 @@
 //! them. Messages of the removed nodes are ignored, if those come back.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use failover_core::addr::Addr;
 use futures_util::future::join_all;
 use openraft::EntryPayload;
 use openraft::rt::WatchReceiver;
 use sha2::{Digest, Sha256};
+use tokio::time::sleep;
 
-use super::bootstrap::HelloAnswer;
+use super::bootstrap::{HELLO_INTERVAL, HELLO_TIMEOUT, HelloAnswer};
 use super::machine::{ReplayedStore, replay};
 use super::members::ANSWER_TIMEOUT;
 use super::store::{Meta, Store};
@@ -21,6 +23,9 @@ use super::types::{
     MemberId, Membership, RaftMember, SnapshotMeta, StoredMembership, Vote, format_addrs,
 };
 use super::{RaftBroker, lock};
+
+/// How long a survivor waits for a listed node that it does not know as a member.
+const UNKNOWN_WAIT: Duration = Duration::from_secs(5);
 
 impl RaftBroker {
     /// Removes the members that are not in the list, if the settings say so. A majority that still runs is not removed, because
@@ -48,12 +53,12 @@ impl RaftBroker {
             );
             return Ok(());
         }
-        let mut members = self.running_survivors(&list).await?;
         let mut meta = self.meta();
+        let listed = voters(saved).filter(|(_, addr)| list.contains(addr));
+        let mut members: BTreeMap<Addr, MemberId> =
+            listed.map(|(id, addr)| (addr.clone(), id)).collect();
         members.insert(meta.addr.clone(), meta.id);
-        for (id, addr) in voters(saved).filter(|(_, addr)| list.contains(addr)) {
-            members.entry(addr.clone()).or_insert(id);
-        }
+        self.add_running_survivors(&mut members, &list).await?;
         tracing::warn!(
             groups = replayed.all.len(),
             "raft_cluster_state = new: the record is kept, {} are cut off, and the members are {} now",
@@ -66,31 +71,45 @@ impl RaftBroker {
         Ok(())
     }
 
-    /// The other listed nodes that answer as members. This node may have been away when they were added.
+    /// Adds the listed nodes that answer as members. This node may have been away when they were added. Waits for those that it
+    /// does not know, because survivors are often started together.
     ///
     /// # Errors
     /// If one of them has gone on without this node, which may have the newer record.
-    async fn running_survivors(&self, list: &[Addr]) -> Result<BTreeMap<Addr, MemberId>, String> {
-        let Meta { id: own, addr: own_addr, cluster, .. } = self.meta();
+    async fn add_running_survivors(
+        &self,
+        members: &mut BTreeMap<Addr, MemberId>,
+        list: &[Addr],
+    ) -> Result<(), String> {
+        let Meta { id: own, cluster, .. } = self.meta();
         let old = cluster.ok_or("this node has no cluster")?.id;
-        let next = next_id(old, list);
-        let others = list.iter().filter(|addr| **addr != own_addr);
-        let answers = join_all(others.map(|addr| self.hello(addr, ANSWER_TIMEOUT))).await;
-        let mut survivors = BTreeMap::new();
-        for (addr, answer) in answers.into_iter().flatten() {
-            let HelloAnswer::Member(about) = answer else { continue };
-            if about.cluster.id == next && about.members.iter().all(|(id, _)| *id != own) {
-                return Err(format!(
-                    "{addr} has recovered the cluster without this node, which it did not know as a member, so the record \
-                     of this node may be newer. To keep that, stop {addr}, empty its raft_data_dir, and recover with this \
-                     node as the only survivor. To keep the record of {addr}, empty the raft_data_dir of this node"
-                ));
+        let (next, until) = (next_id(old, list), self.0.clock.now() + UNKNOWN_WAIT);
+        let mut silent: Vec<&Addr> = list.iter().filter(|addr| *addr != self.addr()).collect();
+        loop {
+            let answers = join_all(silent.iter().map(|addr| self.hello(addr, HELLO_TIMEOUT))).await;
+            for (addr, answer) in answers.into_iter().flatten() {
+                // A node knows its members only a moment after its start.
+                if matches!(&answer, HelloAnswer::Member(about) if about.members.is_empty()) {
+                    continue;
+                }
+                silent.retain(|other| **other != addr);
+                let HelloAnswer::Member(about) = answer else { continue };
+                if about.cluster.id == next && about.members.iter().all(|(id, _)| *id != own) {
+                    return Err(format!(
+                        "{addr} has recovered the cluster without this node, which it did not know as a member, so the \
+                         record of this node may be newer. To keep that, stop {addr}, empty its raft_data_dir, and recover \
+                         with this node as the only survivor. To keep the record of {addr}, empty the raft_data_dir of this node"
+                    ));
+                }
+                if [old, next].contains(&about.cluster.id) {
+                    members.insert(addr, about.id);
+                }
             }
-            if [old, next].contains(&about.cluster.id) {
-                survivors.insert(addr, about.id);
+            if silent.iter().all(|addr| members.contains_key(addr)) || self.0.clock.now() >= until {
+                return Ok(());
             }
+            sleep(HELLO_INTERVAL).await;
         }
-        Ok(survivors)
     }
 
     /// Whether a node answers as this member of this cluster.

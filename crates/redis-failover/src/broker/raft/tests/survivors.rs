@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use failover_core::node::Token;
+use futures_util::future::join_all;
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 
@@ -111,13 +112,10 @@ fn survivor(addr: &Addr, list: &[Addr], dir: &TempDir) -> RaftSettings {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_survivor_that_missed_a_replacement_takes_in_the_running_new_member() {
+async fn a_survivor_that_missed_a_replacement_waits_for_the_new_member() {
     let dir = TempDir::new().expect("directory");
     let left = miss_a_replacement(&addrs(4), &dir).await;
-    let mut nodes = Vec::new();
-    for addr in left.iter().rev() {
-        nodes.push(start(survivor(addr, &left, &dir)).await);
-    }
+    let mut nodes = join_all(left.iter().map(|addr| start(survivor(addr, &left, &dir)))).await;
     until("both have the newer record", &mut nodes, |nodes| whole(nodes, 2)).await;
 }
 
