@@ -177,7 +177,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
                     },
                     () = sleep_until(deadline) => return self.give_up(FrontReply::NotInTime),
                     Ok(()) = route.changed() => {
-                        self.relay.note_delay();
+                        let next = route.borrow();
+                        if next.is_changing || !next.servers(self.front.settings.role).contains(&assignment.server) {
+                            self.relay.note_delay();
+                        }
                         continue;
                     }
                 }

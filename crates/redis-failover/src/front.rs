@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tokio_util::either::Either;
 
+use crate::cluster::Cluster;
 use crate::config::FrontConfig;
 use crate::feed::Feed;
 use crate::listen::{ClientLimit, IncomingConnection, Listener, WITHOUT_TLS};
@@ -87,7 +88,8 @@ impl RouteUpdater {
     }
 
     /// Follows a group of this node until no front uses the route, or the program stops.
-    pub(crate) async fn follow(mut self, mut feed: Feed, group: String) {
+    pub(crate) async fn follow(mut self, cluster: Cluster, mut feed: Feed, group: String) {
+        cluster.wait_after_start().await;
         let mut warn_at = Some(Instant::now() + GROUP_PATIENCE);
         while self.is_needed() {
             if let Some(view) = feed.group(&group) {

@@ -10,6 +10,7 @@ use failover_core::notice::Notice;
 use failover_core::view::GroupView;
 use tokio::sync::{broadcast, watch};
 
+use crate::cluster::Cluster;
 use crate::config::{Config, FrontConfig};
 use crate::feed::Feed;
 use crate::front::{Front, for_group};
@@ -41,6 +42,7 @@ pub struct Guard {
     requests: Requests,
     reloader: Reloader,
     published: Arc<Published>,
+    cluster: Cluster,
     logins: Logins,
     dispatcher: Dispatcher,
     notices: broadcast::Sender<Notice>,
@@ -101,7 +103,8 @@ impl Guard {
     pub fn front(&self, config: &FrontConfig) -> Front {
         let (front, updater) = for_group(config, &self.logins);
         let feed = Feed::open(Arc::clone(&self.published), &self.notices);
-        drop(until_stopped(self.tasks.signal(), updater.follow(feed, config.group.clone())));
+        let follow = updater.follow(self.cluster.clone(), feed, config.group.clone());
+        drop(until_stopped(self.tasks.signal(), follow));
         front
     }
 

@@ -165,12 +165,22 @@ impl Builder {
         engine.start_followers(&config, tasks);
         #[cfg_attr(not(feature = "http"), expect(unused_variables))]
         let served = listeners.serve(&config, &engine, tasks);
-        let Engine { requests, reloader, published, logins, dispatcher, notices, ended, .. } =
-            engine;
+        let Engine {
+            requests,
+            reloader,
+            published,
+            cluster,
+            logins,
+            dispatcher,
+            notices,
+            ended,
+            ..
+        } = engine;
         Ok(Guard {
             requests,
             reloader,
             published,
+            cluster,
             logins,
             dispatcher,
             notices,

@@ -106,12 +106,8 @@ fn serve_fronts(
     let mut fronts = Vec::new();
     for front in config.fronts.clone() {
         let (serving, updater) = front::for_group(&front, &engine.logins);
-        let (cluster, follow) =
-            (engine.cluster.clone(), updater.follow(engine.feed(), front.group.clone()));
-        tasks.spawn_until_stopped(async move {
-            cluster.wait_after_start().await;
-            follow.await;
-        });
+        let follow = updater.follow(engine.cluster.clone(), engine.feed(), front.group.clone());
+        tasks.spawn_until_stopped(follow);
         fronts.push((front, serving));
     }
     let (stopped, counter) =

@@ -4,6 +4,7 @@
 //! balancer or when a node is full, and the one that sends the events may be cut off from the others.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
@@ -16,7 +17,7 @@ use crate::cli::nodes::{Nodes, segment};
 use crate::cli::{Exit, Failure};
 use crate::front::RouteUpdater;
 use crate::http_addr::HttpAddr;
-use crate::routed_group::RoutedGroup;
+use crate::routed_group::{ChangeStatus, RoutedGroup};
 
 /// How often a node is polled in addition to its event stream, to check that it is alive and to read the lag of replicas.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,6 +34,10 @@ pub(super) struct Follower<'a> {
     /// The epochs in the last poll and the last event.
     polled_epoch: u64,
     event_epoch: u64,
+    /// The master in the last poll, unless it was being changed.
+    polled_master: Option<Arc<str>>,
+    /// Whether the last event showed a change in progress whose end a poll has shown.
+    is_event_stuck: bool,
     /// Why polls fail.
     trouble: Option<String>,
     /// When the last attempt to listen failed.
@@ -48,6 +53,8 @@ impl<'a> Follower<'a> {
             events: None,
             polled_epoch: 0,
             event_epoch: 0,
+            polled_master: None,
+            is_event_stuck: false,
             trouble: None,
             refused_at: None,
         }
@@ -56,7 +63,7 @@ impl<'a> Follower<'a> {
     /// Never returns.
     pub(super) async fn run(mut self) {
         loop {
-            let are_events_behind = self.event_epoch < self.polled_epoch;
+            let are_events_behind = self.event_epoch < self.polled_epoch || self.is_event_stuck;
             let polled = self.poll().await;
             self.log_trouble(polled.as_ref().err());
             if let Ok(node) = polled
@@ -104,6 +111,8 @@ impl<'a> Follower<'a> {
             self.group = name;
         }
         self.polled_epoch = epoch;
+        self.polled_master =
+            (routed.status == ChangeStatus::Settled).then(|| Arc::clone(&routed.master));
         // The answer may be older than an event that has arrived meanwhile.
         if !has_event || self.event_epoch < epoch {
             self.updater.update(routed);
@@ -149,7 +158,14 @@ impl<'a> Follower<'a> {
             let event = serde_json::from_str::<GroupEvent>(&event.data).ok();
             if let Some(group) = event.and_then(|mut event| event.group.or(event.groups.pop())) {
                 self.event_epoch = group.epoch;
-                if group.epoch >= self.polled_epoch {
+                // The epoch rises with the decision, and a node may be cut off before the master changes.
+                self.is_event_stuck = group.epoch == self.polled_epoch
+                    && group.routed.status != ChangeStatus::Settled
+                    && self
+                        .polled_master
+                        .as_ref()
+                        .is_some_and(|master| *master != group.routed.master);
+                if group.epoch >= self.polled_epoch && !self.is_event_stuck {
                     return Some(group.routed);
                 }
             }
@@ -188,11 +204,11 @@ mod tests {
     use crate::config::Origin;
 
     /// Acts as a load balancer that sends polls to a current node, and three listeners to one that is cut off.
-    async fn balance(listener: TcpListener) {
-        let group = |epoch: u64, master: &str| {
+    async fn balance(listener: TcpListener, (old_epoch, old_status): (u64, &str)) {
+        let group = |epoch: u64, master: &str, status: &str| {
             json!({
                 "node": "a", "leader": "a", "as_of": "2026-01-01T00:00:00.000Z",
-                "group": { "name": "g", "epoch": epoch, "master": master, "status": "active", "instances": [] },
+                "group": { "name": "g", "epoch": epoch, "master": master, "status": status, "instances": [] },
             })
         };
         let mut streams = Vec::new();
@@ -204,8 +220,10 @@ mod tests {
             }
             let listens = request.starts_with(b"GET /v1/events");
             let body = match listens {
-                true => format!("event: change\ndata: {}\n\n", group(1, "old:1")),
-                false => group(2, "new:1").to_string(),
+                true => {
+                    format!("event: change\ndata: {}\n\n", group(old_epoch, "old:1", old_status))
+                }
+                false => group(2, "new:1", "active").to_string(),
             };
             let answer = format!("HTTP/1.1 200 OK\r\n\r\n{body}");
             client.write_all(answer.as_bytes()).await.expect("it reads");
@@ -215,6 +233,13 @@ mod tests {
 
     #[tokio::test]
     async fn outdated_events_are_ignored_and_their_stream_is_replaced() {
+        tokio::join!(
+            follow_with_events_of((1, "active")),
+            follow_with_events_of((2, "failing_over"))
+        );
+    }
+
+    async fn follow_with_events_of(cut_off: (u64, &str)) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("it is bound").to_string();
         let nodes = Nodes::parse(&addr, &Origin::Flag { name: "nodes" }, NodeLogin::default());
@@ -222,7 +247,7 @@ mod tests {
         tokio::select! {
             () = Follower::new(updater, "g".to_owned(), &nodes).run() => panic!("it has ended"),
             _ = route.wait_for(|route| route.master.as_deref() == Some("old:1")) => panic!("the old master is used"),
-            ended = timeout(Duration::from_secs(20), balance(listener)) => ended.expect("new streams"),
+            ended = timeout(Duration::from_secs(20), balance(listener, cut_off)) => ended.expect("new streams"),
         }
         assert_eq!(route.borrow().master.as_deref(), Some("new:1"));
     }
