@@ -117,14 +117,14 @@ impl Problem {
         Self::new(ErrorCode::BadRequest, message)
     }
 
-    /// A node that has never heard from a leader may lack the record, so it cannot say that a group does not exist.
+    /// A node without a leader may lack the newest record, so it cannot say that a group does not exist.
     pub(super) fn unknown_group(published: &Published, which: &str) -> Self {
-        if published.age().is_none() && published.leader().is_none() {
+        if published.leader().is_none() {
             let why = published.problem().map_or_else(String::new, |why| format!(" ({why})"));
             return Self::new(
                 ErrorCode::NoLeader,
                 format!(
-                    "this node does not know the group {which:?}, because it has not heard from a leader since its start{why}"
+                    "this node does not know the group {which:?}, but it has no leader and may be out of date{why}"
                 ),
             );
         }

@@ -79,7 +79,7 @@ fn commands_explain_that_a_node_has_never_reached_its_cluster() {
         ends(&lonely, &["members"], 0).stdout.contains("Problem: this node has no stored data")
     );
     assert!(ends(&lonely, &["doctor"], 1).stderr.contains("nothing was examined"));
-    assert!(ends(&lonely, &["status", "a"], 1).stderr.contains("has not heard from a leader"));
+    assert!(ends(&lonely, &["status", "a"], 1).stderr.contains("it has no leader"));
 
     let group = Group::start(ServerKind::Redis, 0);
     let daemon = guard(&group, &[]);
