@@ -160,14 +160,20 @@ impl Codis {
                 return not_followed(&self.unknown_servers_message(master, master));
             };
             // The master changed while this hook did not run, or without this program.
-            (known.position(master) != Some(0)).then(|| {
-                format!(
+            if known.position(master) != Some(0) {
+                return Some(format!(
                     "{master} is the master of {name}, but not of group {id} of codis: its proxies write to another server \
                      until you run codis-admin --dashboard={} --promote-server --gid={id} --addr={master}",
                     self.dashboard,
                     id = known.id
-                )
-            })
+                ));
+            }
+            let mut candidates = group.instances.iter().filter(|instance| instance.eligible);
+            let addr = &candidates.find(|instance| known.position(&instance.addr).is_none())?.addr;
+            not_followed(&format!(
+                "codis lacks the replica {addr}: run codis-admin --dashboard={} --group-add --gid={} --addr={addr}",
+                self.dashboard, known.id
+            ))
         };
         groups.iter().filter_map(objection).collect()
     }
@@ -223,9 +229,13 @@ impl Codis {
             return Ok(CodisPlan::Done);
         }
         if !promoting.state.is_empty() && promoting.index != index {
+            // Completing it here would make a second master of a replica, without a person who knows of that.
+            let other = group.servers.get(promoting.index).map_or("ADDR", |server| &server.addr);
             return Err(format!(
-                "codis is promoting another server of its group {}, and promotes only one at a time",
-                group.id
+                "codis is promoting another server of its group {id}, and promotes only one at a time: remove dead proxies, \
+                 and complete that with codis-admin --dashboard={dashboard} --promote-server --gid={id} --addr={}",
+                printable(other),
+                id = group.id
             ));
         }
         Ok(CodisPlan::Promote(group.id, group.servers[index].addr.clone()))
@@ -360,7 +370,9 @@ mod tests {
         assert_eq!(group("7101 7102", r#"{"index":1,"state":"preparing"}"#), promote);
         assert_eq!(group("7102 7101", r#"{"state":"finished"}"#), promote);
         let why = group("7101 7102 7103", r#"{"index":2,"state":"prepared"}"#);
-        assert!(why.is_err_and(|why| why.contains("another server")));
+        assert!(
+            why.is_err_and(|why| why.contains("--promote-server --gid=3 --addr=127.0.0.1:7103"))
+        );
         let why = group("7101 7103", "{}").expect_err("it is not there");
         assert!(why.contains("--group-add --gid=3 --addr=127.0.0.1:7102"), "{why}");
         assert!(planned("null").is_err_and(|why| why.contains("knows neither 127.0.0.1:7101 nor")));

@@ -99,6 +99,7 @@ fn a_mismatch_with_codis_is_reported_before_any_failover() {
     };
     let unknown = format!("a failover of {name} would not be followed: codis (the dashboard at");
     says(&["127.0.0.1:1".to_owned()], &unknown);
+    says(std::slice::from_ref(&name), &format!("--group-add --gid=3 --addr={replica}"));
     says(&[replica, name.clone()], &format!("--promote-server --gid=3 --addr={name}"));
 }
 
