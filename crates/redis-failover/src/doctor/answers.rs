@@ -201,6 +201,8 @@ pub(super) struct Answers {
     pub(super) rights: BTreeMap<Right, Allowed>,
     /// By name; `None`: it has no such user.
     pub(super) accounts: BTreeMap<String, Option<Account>>,
+    /// The users that may not replicate.
+    pub(super) cannot_copy: BTreeSet<String>,
     /// All enabled users, by name.
     pub(super) users: Option<BTreeMap<String, AclUser>>,
     /// The names of the loaded modules. Servers before Redis 6 do not report them.
@@ -228,6 +230,7 @@ impl Answers {
             hello_subscribers: None,
             rights: BTreeMap::new(),
             accounts: BTreeMap::new(),
+            cannot_copy: BTreeSet::new(),
             users: None,
             modules: None,
             growth: None,
@@ -359,6 +362,13 @@ impl Answers {
             (None, None) => return,
         };
         self.rights.insert(right, allowed);
+    }
+
+    /// The answers to `ACL DRYRUN` of the commands with which a replica asks for data. A denial is a text, not an error.
+    pub(super) fn read_may_copy(&mut self, user: &str, frames: &[Frame]) {
+        if frames.iter().all(|frame| frame.text().is_some_and(|text| text != b"OK")) {
+            self.cannot_copy.insert(user.to_owned());
+        }
     }
 
     /// The answer to `ACL DRYRUN` of `SLAVEOF`, the older name of `REPLICAOF`.

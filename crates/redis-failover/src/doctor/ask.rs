@@ -6,12 +6,13 @@ use std::time::Duration;
 use failover_core::addr::Addr;
 use failover_core::time::Time;
 use futures_util::future::join_all;
+use secrecy::ExposeSecret as _;
 use tokio::time::{Instant, timeout_at};
 
 use super::answers::{Allowed, Answers, Growth, Right, Topic, has_users, is_at_least};
 use super::parameter::Parameter;
 use crate::clock::Clock;
-use crate::redis::{Frame, Interview, InterviewError, Login, SLAVEOF, Version, fields};
+use crate::redis::{Frame, Interview, InterviewError, Login, SLAVEOF, ServerInfo, Version, fields};
 use crate::resolve::Resolver;
 
 /// Maximum time for the login and the first questions. It is longer than the limit for connecting.
@@ -61,9 +62,13 @@ impl Asker<'_> {
         let instances = join_all(first).await;
         // A replica logs in to another server as one of its users, so all servers are asked about these users.
         let answers = instances.iter().filter_map(|instance| instance.result.as_ref().ok());
-        let users = users_to_compare(
-            answers.filter_map(|(_, answers)| answers.text(Parameter::MasterUser)),
-        );
+        let answers: Vec<&Answers> = answers.map(|(_, answers)| answers).collect();
+        let users = match self.skips_privileged_questions() && !has_other_masterauth(&answers) {
+            true => BTreeSet::new(),
+            false => {
+                users_to_compare(answers.iter().filter_map(|one| one.text(Parameter::MasterUser)))
+            }
+        };
         let deadline = self.clock.now() + SECOND_TIMEOUT;
         let second = instances
             .into_iter()
@@ -143,7 +148,7 @@ impl Asker<'_> {
                 frames.iter().for_each(|frame| answers.read_follow_attempt(frame));
             }
         }
-        if answers.server.as_ref().is_some_and(has_users) && !self.skips_privileged_questions() {
+        if answers.server.as_ref().is_some_and(has_users) && !users.is_empty() {
             let questions: Vec<Vec<String>> =
                 users.iter().map(|user| question(&["ACL", "GETUSER", user])).collect();
             let Some(frames) =
@@ -152,6 +157,19 @@ impl Asker<'_> {
                 return Examined { addr, result: Ok(answers) };
             };
             users.iter().zip(&frames).for_each(|(user, frame)| answers.read_account(user, frame));
+        }
+        if answers.server.as_ref().is_some_and(can_try) && !self.skips_privileged_questions() {
+            let questions: Vec<Vec<String>> =
+                users.iter().flat_map(|user| may_copy(user)).collect();
+            let Some(frames) =
+                ask_about(Topic::Rights, &questions, &mut interview, &mut answers, until).await
+            else {
+                return Examined { addr, result: Ok(answers) };
+            };
+            users
+                .iter()
+                .zip(frames.chunks(2))
+                .for_each(|(user, both)| answers.read_may_copy(user, both));
         }
         if self.on_request && answers.server.as_ref().is_some_and(has_users) {
             let questions = [question(&["ACL", "LIST"])];
@@ -200,7 +218,6 @@ impl Asker<'_> {
             return questions;
         }
         questions.push(Question::Subscribers);
-        let can_try = |server| is_at_least(server, Version::new(7, 0, 0));
         if answers.server.as_ref().is_none_or(can_try) {
             questions.extend(Right::ALL.map(Question::Right));
             questions.push(Question::OlderRight);
@@ -291,6 +308,32 @@ async fn ask_about(
         answers.unanswered.insert(topic, describe_error(why));
     }
     frames.ok()
+}
+
+/// Whether the server has `ACL DRYRUN`.
+fn can_try(server: &ServerInfo) -> bool {
+    is_at_least(server, Version::new(7, 0, 0))
+}
+
+/// Asks whether a user may replicate. A replica tries the second command if the first is refused.
+fn may_copy(user: &str) -> [Vec<String>; 2] {
+    [&["PSYNC", "?", "-1"][..], &["SYNC"]]
+        .map(|words| question(&[&["ACL", "DRYRUN", user], words].concat()))
+}
+
+/// Whether a `masterauth` for the default user differs from a `requirepass`. Only the account shows whether that matters, because
+/// `ACL SETUSER` leaves `requirepass` as it was.
+fn has_other_masterauth(all: &[&Answers]) -> bool {
+    fn password(answers: &Answers, parameter: Parameter) -> Option<&str> {
+        Some(answers.passwords.get(&parameter)?.expose_secret()).filter(|text| !text.is_empty())
+    }
+    let as_default =
+        all.iter().filter(|one| one.text(Parameter::MasterUser).is_none_or(str::is_empty));
+    as_default.filter_map(|one| password(one, Parameter::MasterAuth)).any(|sent| {
+        all.iter()
+            .filter_map(|one| password(one, Parameter::RequirePass))
+            .any(|wanted| wanted != sent)
+    })
 }
 
 fn question(words: &[&str]) -> Vec<String> {

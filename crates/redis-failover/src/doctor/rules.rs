@@ -39,7 +39,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 44] = [
+const RULES: [DoctorRule; 45] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -72,6 +72,7 @@ const RULES: [DoctorRule; 44] = [
     nodes::reachable,
     nodes::state,
     passwords::mismatch,
+    passwords::no_right_to_copy,
     replication::backlog,
     replication::buffer,
     replication::flush_before_load,

@@ -71,6 +71,30 @@ fn adding_a_group_reports_what_would_make_its_first_failover_fail() {
     });
 }
 
+/// `ACL SETUSER` leaves `requirepass` as it was.
+#[test]
+fn a_masterauth_is_compared_with_all_passwords_of_the_default_user() {
+    for (masterauth, is_refused) in [("new", false), ("wrong", true)] {
+        let options = Options::new().user("guard", "on >secret ~* &* +@all");
+        let mut group = Group::start_with(ServerKind::Redis, 1, &options);
+        for server in group.servers_mut() {
+            server.change_password("old");
+            server.cmd(&["ACL", "SETUSER", "default", ">new"]);
+            server.cmd(&["CONFIG", "SET", "masterauth", masterauth]);
+        }
+        let env =
+            [("REDIS_FAILOVER_REDIS_USER", "guard"), ("REDIS_FAILOVER_REDIS_PASSWORD", "secret")];
+        let daemon = Daemon::start_with(&Daemon::binary(), &[], &env);
+        let added = daemon.post(&format!("/master?masters={}", group.master.addr()), "");
+        assert_eq!(
+            (added.status, added.body.contains("masterauth")),
+            (200, is_refused),
+            "{}",
+            added.body
+        );
+    }
+}
+
 /// The probes go on over their old connection, and see nothing wrong.
 #[test]
 fn a_replica_that_accepts_no_new_connection_is_reported_until_it_does_again() {

@@ -689,6 +689,36 @@ fn a_server_in_protected_mode_turns_other_machines_away() {
 }
 
 #[test]
+fn a_master_that_would_follow_as_a_user_without_the_right_is_found() {
+    on_each_kind(|kind| {
+        let group = Group::start_with(kind, 1, &saved());
+        let (name, replica) = (group.master.addr(), &group.replicas[0]);
+        for server in group.servers() {
+            server.cmd(&[
+                "ACL",
+                "SETUSER",
+                "copy",
+                "on",
+                ">secret",
+                "+psync",
+                "+replconf",
+                "+ping",
+            ]);
+            server.cmd(&["ACL", "SETUSER", "default", "-psync", "-sync"]);
+        }
+        let log_in = |server: &Server| {
+            server.cmd(&["CONFIG", "SET", "masteruser", "copy", "masterauth", "secret"])
+        };
+        log_in(replica);
+        let daemon = guard(&group, &[]);
+        let found = wait_for_finding(&daemon, &name, "password_mismatch", Some(&name));
+        assert_has(&found, "message", &["user default, who may not replicate"]);
+        log_in(&group.master);
+        assert!(findings(&daemon, &name).iter().all(|one| one["code"] != "password_mismatch"));
+    });
+}
+
+#[test]
 fn a_chained_replica_is_found() {
     let group = Group::start_with(ServerKind::Redis, 2, &saved());
     let name = group.master.addr();

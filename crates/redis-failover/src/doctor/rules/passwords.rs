@@ -74,6 +74,31 @@ pub(super) fn mismatch(case: &Case<'_>) -> Vec<Finding> {
     })
 }
 
+/// A master often lacks `masteruser`, and would follow as a default user that may not replicate.
+pub(super) fn no_right_to_copy(case: &Case<'_>) -> Vec<Finding> {
+    case.each(|addr, from| {
+        let has_password = !from.passwords.get(&Parameter::MasterAuth)?.expose_secret().is_empty();
+        let user = from.text(Parameter::MasterUser).filter(|user| has_password && !user.is_empty());
+        let user = user.unwrap_or("default");
+        let closed = case.answered().filter(|(other, to)| {
+            *other != addr && to.cannot_copy.contains(user) && can_log_in(from, to) == Some(true)
+        });
+        let closed: Vec<String> = closed.map(|(other, _)| other.to_string()).collect();
+        (!closed.is_empty()).then(|| {
+            Finding::error(
+                Code::PasswordMismatch,
+                addr,
+                format!(
+                    "{addr} logs in at {} as the user {user}, who may not replicate: the group loses a replica after a failover",
+                    listed(&closed)
+                ),
+                "set masteruser and masterauth on every server of the group, also on the master, to a user with +psync \
+                 +replconf +ping",
+            )
+        })
+    })
+}
+
 /// The instances for which it is unknown whether the others could log in to them.
 pub(super) fn undecided<'a>(case: &Case<'a>) -> BTreeSet<&'a Addr> {
     pairs(case)
