@@ -35,7 +35,11 @@ pub(super) async fn set(context: &SentinelState, args: &[Bytes]) -> ClientReply 
             Err(refusal) => return refusal,
         }
     }
-    let wanted: Vec<(Tunable, u64)> = changes.iter().map(|(setting, _, _)| *setting).collect();
+    let mut wanted: Vec<(Tunable, u64)> = Vec::new();
+    for ((setting, value), ..) in &changes {
+        wanted.retain(|(earlier, _)| earlier != setting);
+        wanted.push((*setting, *value));
+    }
     if let Err(refusal) = tune(context, &group.name, &wanted).await {
         return refusal;
     }
@@ -62,6 +66,9 @@ fn read(login: &Login, option: &str, value: &str) -> Result<Option<(Tunable, u64
             return Ok(None);
         }
         "auth-user" if is_so(login.user.as_deref()) => return Ok(None),
+        "master-reboot-down-after-period" | "primary-reboot-down-after-period" if value == "0" => {
+            return Ok(None);
+        }
         "auth-pass" => {
             return Err(refused(&format!(
                 "{option} cannot be changed with SENTINEL SET: write the password into the redis_password_file of every node"

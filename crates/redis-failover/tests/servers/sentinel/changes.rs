@@ -77,4 +77,18 @@ fn a_failover_without_a_leader_is_refused() {
     wait_until("it knows no leader", PATIENCE, || cluster.named_by(0).is_none().then_some(()));
     let reply = format!("{:?}", Talk::to(&addrs[0]).ask(&format!("SENTINEL FAILOVER {name}")));
     assert!(reply.contains("no leader"), "{reply}");
+    // The others may have added it, so a command or a front has to ask them.
+    assert_eq!(cluster.node(0).get("/v1/groups/later").json["error"]["code"], "no_leader");
+}
+
+#[test]
+fn the_last_value_of_an_option_counts_and_one_that_changes_nothing_is_accepted() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (daemon, addr) = node(&group);
+    let options = "down-after-milliseconds 5000 down-after-milliseconds 3000 master-reboot-down-after-period 0";
+    assert_eq!(Talk::to(&addr).ask(&format!("SENTINEL SET cache {options}")), ok());
+    assert_eq!(
+        daemon.get("/v1/groups/cache/settings").json["settings"]["max_down_time_ms"]["value"],
+        3000
+    );
 }
