@@ -134,9 +134,9 @@ groups:
             Run `redis-failover doctor --nodes http://NODE:11000 {{ $labels.group }}`. It names each problem and how to
             solve it.
 
-      # The diagnosis lasts less than a minute.
+      # These three read the history, which survives a restart of the nodes.
       - alert: RedisFailoverFlapping
-        expr: max by (job, group) (max_over_time(redis_failover_group_diagnosis{diagnosis="Flapping"}[15m])) == 1
+        expr: time() - max by (job, group) (redis_failover_group_last_flapping_timestamp_seconds) < 900
         labels:
           severity: warning
         annotations:
@@ -145,7 +145,6 @@ groups:
             Something kills the masters one after the other: often a query, too little memory, or an unstable network.
             Compare `cause` and `reason` in `GET /v1/history?group={{ $labels.group }}` with the logs of the servers.
 
-      # These two read the history, which survives a restart of the nodes.
       - alert: RedisFailoverHappened
         expr: time() - max by (job, group) (redis_failover_group_last_failover_timestamp_seconds) < 900
         labels:
@@ -178,6 +177,18 @@ groups:
           description: >-
             This hook did not deliver an event, possibly the address of a new master.
             `last_error` in `GET /v1/hooks` of the leading node says why. Calls that failed permanently are not retried.
+
+      # Calls of proxies are never given up, and other calls only after hours.
+      - alert: RedisFailoverHookWaits
+        expr: max by (job, hook) (redis_failover_hook_calls_waiting) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Calls of the hook {{ $labels.hook }} have been waiting for 5 minutes"
+          description: >-
+            A proxy or script may not have learned of a new master, so clients may still use the old one.
+            `last_error` in `GET /v1/hooks` of the leading node says why. The calls are retried.
 
       - alert: RedisFailoverGroupStillPaused
         expr: |

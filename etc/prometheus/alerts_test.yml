@@ -204,9 +204,8 @@ tests:
       - { series: 'redis_failover_group_last_failover_timestamp_seconds{job="redis-failover", instance="b", group="shop"}', values: "_x20 300x380" }
       - { series: 'redis_failover_group_last_loss_timestamp_seconds{job="redis-failover", instance="a", group="shop"}', values: "_x20 300x380" }
       - { series: 'redis_failover_group_last_loss_timestamp_seconds{job="redis-failover", instance="b", group="shop"}', values: "_x20 300x380" }
-      - { series: 'redis_failover_group_diagnosis{job="redis-failover", instance="a", group="shop", diagnosis="Healthy"}', values: "1x20 _x4 1x376" }
-      - { series: 'redis_failover_group_diagnosis{job="redis-failover", instance="a", group="shop", diagnosis="Flapping"}', values: "_x20 1x4 _x376" }
-      - { series: 'redis_failover_group_diagnosis{job="redis-failover", instance="b", group="shop", diagnosis="Flapping"}', values: "_x20 1x4 _x376" }
+      - { series: 'redis_failover_group_last_flapping_timestamp_seconds{job="redis-failover", instance="a", group="shop"}', values: "_x20 300x380" }
+      - { series: 'redis_failover_group_last_flapping_timestamp_seconds{job="redis-failover", instance="b", group="shop"}', values: "_x20 300x380" }
     promql_expr_test:
       - { expr: 'ALERTS', eval_time: 4m30s, exp_samples: [] }
       - expr: 'count by (alertname, group) (ALERTS{alertstate="firing"})'
@@ -220,6 +219,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="RedisFailoverWritesPossiblyLost", group="shop"}', value: 1 }
       - { expr: 'ALERTS', eval_time: 70m, exp_samples: [] }
+
+  - name: A proxy cannot be told of a new master for 15 minutes
+    interval: 15s
+    input_series:
+      - { series: 'up{job="redis-failover", instance="a"}', values: "1x200" }
+      - { series: 'redis_failover_hook_calls_waiting{job="redis-failover", instance="a", hook="codis"}', values: "0x20 1x60 0x120" }
+      - { series: 'redis_failover_hook_calls_waiting{job="redis-failover", instance="a", hook="pager"}', values: "0x20 1x4 0x176" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 8m, exp_samples: [] }
+      - expr: 'count by (alertname, hook) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="RedisFailoverHookWaits", hook="codis"}', value: 1 }
+      - { expr: 'ALERTS', eval_time: 25m, exp_samples: [] }
 
   - name: A hook fails on the leading node
     interval: 15s

@@ -222,9 +222,9 @@ fn encode_groups(
         .iter()
         .map(|group| ([label(group), ("diagnosis", group.diagnosis.name.to_owned())], 1));
     gauges(encoder, "group_diagnosis", "The current diagnosis of the group", diagnoses)?;
-    for (name, help, is_meant) in TIMESTAMP_GAUGES {
+    for (name, help, find) in TIMESTAMP_GAUGES {
         let moments = groups.iter().filter_map(|group| {
-            let entry = group.history.iter().find(|entry| is_meant(entry))?;
+            let entry = find(group)?;
             Some(([label(group)], seconds(entry.finished_at.unwrap_or(entry.started_at))))
         });
         gauges_with_unit(encoder, (name, Some(&Unit::Seconds)), help, moments)?;
@@ -280,23 +280,45 @@ fn saturated(count: impl TryInto<i64>) -> i64 {
     count.try_into().unwrap_or(i64::MAX)
 }
 
-/// Selects entries of the history.
-type EntryFilter = fn(&HistoryEntry) -> bool;
+/// Selects an entry of the history.
+type FindEntry = fn(&GroupView) -> Option<&HistoryEntry>;
 
-/// Times from the history, which all nodes share and which is kept after a restart: name, help, and the entries that
-/// count.
-const TIMESTAMP_GAUGES: [(&str, &str, EntryFilter); 2] = [
+/// Times from the history, which all nodes share and which is kept after a restart: name, help, and the entry that counts.
+const TIMESTAMP_GAUGES: [(&str, &str, FindEntry); 3] = [
     (
         "group_last_failover_timestamp",
         "When a dead master of the group was last replaced",
-        |entry| entry.kind == Kind::Failover && entry.outcome == Outcome::Done,
+        |group| failovers(group).next(),
+    ),
+    (
+        "group_last_flapping_timestamp",
+        "When the master was last replaced for the third time within a minute",
+        |group| {
+            let mut pairs = failovers(group).zip(failovers(group).skip(2));
+            pairs
+                .find(|(third, first)| {
+                    third.started_at.since(first.started_at) < Duration::from_mins(1)
+                })
+                .map(|(third, _)| third)
+        },
     ),
     (
         "group_last_loss_timestamp",
         "When the group last possibly lost acknowledged writes",
-        |entry| entry.bytes_possibly_lost.is_some_and(|bytes| bytes > 0),
+        |group| {
+            entries(group).find(|entry| entry.bytes_possibly_lost.is_some_and(|bytes| bytes > 0))
+        },
     ),
 ];
+
+/// The history, newest first.
+fn entries(group: &GroupView) -> impl Iterator<Item = &HistoryEntry> {
+    group.history.iter().map(|entry| &**entry)
+}
+
+fn failovers(group: &GroupView) -> impl Iterator<Item = &HistoryEntry> {
+    entries(group).filter(|entry| entry.kind == Kind::Failover && entry.outcome == Outcome::Done)
+}
 
 /// Seconds since the Unix epoch.
 fn seconds(at: Time) -> f64 {

@@ -149,8 +149,22 @@ fn after_a_loss() -> Option<(Group, Daemon)> {
 #[test]
 fn a_real_node_has_every_metric_and_label_of_the_rules_and_the_dashboard() {
     let scene = (0..SCENES_MAX).find_map(|_| after_a_loss());
-    let (group, daemon) = scene.expect("a loss is counted");
+    let (mut group, daemon) = scene.expect("a loss is counted");
     let name = group.master.addr();
+    for (epoch, master) in (2..).zip(group.addrs().iter().rev()) {
+        assert!(
+            !daemon.get("/metrics").body.contains("flapping_timestamp_seconds{"),
+            "only {}",
+            epoch - 1
+        );
+        daemon.wait_for(&name, PATIENCE, |view| {
+            view["status"] == "active" && view["successor"].is_string()
+        });
+        group.server_mut(master).kill9();
+        daemon
+            .wait_for(&name, PATIENCE, |view| view["epoch"] == epoch && view["status"] == "active");
+        group.server_mut(master).restart();
+    }
     let prometheus = Prometheus::start(daemon.http());
     let alert = wait_until("the failover is an alert", PATIENCE, || {
         let alerts = prometheus.get("/api/v1/alerts");
