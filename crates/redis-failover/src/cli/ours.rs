@@ -67,16 +67,16 @@ impl OurGroup {
         self.instances.iter().any(|instance| instance.addr == *addr)
     }
 
+    /// A sentence for each server that refuses the login.
+    pub(super) fn refused_logins(&self) -> impl Iterator<Item = String> {
+        self.instances.iter().filter(|instance| instance.how == "auth").map(|OurInstance { addr, .. }| {
+            format!("{addr} refuses the login of the node: set redis_password_file (and redis_user) on all nodes")
+        })
+    }
+
     /// Why the nodes could not act on the group now, a sentence each.
     pub(super) fn problems(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        for OurInstance { addr, how, .. } in &self.instances {
-            if how == "auth" {
-                problems.push(format!(
-                    "{addr} refuses the login of the node: set redis_password_file (and redis_user) on all nodes"
-                ));
-            }
-        }
+        let mut problems = Vec::from_iter(self.refused_logins());
         let is_up = |instance: &&OurInstance| instance.state == "up";
         let master = self.instances.iter().find(|instance| instance.addr == self.master);
         if problems.is_empty() && master.filter(is_up).is_none_or(|one| one.role != "master") {

@@ -125,7 +125,10 @@ impl Takeover {
             return Ok(format!("The nodes act on {} already, and no Sentinel does.", group.name));
         }
         // After a run that was killed nobody may act. Then a dead master is a reason to hurry.
-        let not_ready = why_not_ready(&group, &sentinel_groups).filter(|_| armed > 0);
+        let not_ready = match armed {
+            0 => group.refused_logins().next(),
+            _ => why_not_ready(&group, &sentinel_groups),
+        };
         if let Some(why) = not_ready.or_else(|| why_master_uncertain(&group, &sentinel_groups)) {
             return Err(refused_without_change(why));
         }
