@@ -7,7 +7,10 @@ use crate::absent_nodes::wait_until_long_without_link;
 fn a_master_that_fell_silent_while_all_nodes_were_down_is_replaced() {
     // Without pings the replicas would need a minute to notice.
     let options = Options::new().set("repl-ping-replica-period", "1").set("repl-timeout", "5");
-    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 2, &options, &[]) else { return };
+    // A restarted node treats the failovers of other nodes as recent.
+    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 2, &options, &["-cooldown=0"]) else {
+        return;
+    };
     let servers: Vec<&Server> = stage.group.servers().collect();
     let mut old = 0;
     for round in 1..=3 {
