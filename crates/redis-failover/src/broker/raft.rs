@@ -189,8 +189,15 @@ impl RaftBroker {
             tasks: Mutex::default(),
         }));
         if this.meta().cluster.is_some() {
-            this.recover_if_asked().await?;
-            this.start_raft().await?;
+            let started = async {
+                this.recover_if_asked().await?;
+                this.start_raft().await
+            };
+            if let Err(why) = started.await {
+                // A host program may try again at once, and needs the lock of the store.
+                this.stop().await;
+                return Err(why);
+            }
         } else {
             let newcomer = this.clone();
             this.spawn(async move {
