@@ -18,8 +18,8 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::exchange::{NoAnswer, REFUSED, Recipient, exchange, send, until_ctrl_c};
+use super::known_members::KnownMembers;
 use super::login::{self, NodeLogin};
-use super::membership::Membership;
 use super::node_answer::NodeAnswer;
 use super::output::clean;
 use super::{Environment, Exit, Failure};
@@ -54,7 +54,7 @@ const UNREACHABLE_FOR: Duration = Duration::from_secs(60);
 pub(super) struct Nodes {
     /// In the order in which they are tried.
     addrs: RefCell<Vec<HttpAddr>>,
-    membership: Membership,
+    members: KnownMembers,
     /// When the first of them was put there.
     chosen_at: Cell<Option<Instant>>,
     /// When each node last could not be reached.
@@ -126,7 +126,7 @@ impl Nodes {
                 Err(origin.error("no node is named: write http://host:port"))
             }
             Ok(addrs) => Ok(Self {
-                membership: Membership::of(&addrs),
+                members: KnownMembers::of(&addrs),
                 addrs: RefCell::new(addrs),
                 chosen_at: Cell::default(),
                 unreachable: RefCell::default(),
@@ -249,7 +249,7 @@ impl Nodes {
     ) -> Result<HttpAddr, (HttpAddr, String)> {
         let no_answer =
             match exchange(self.recipient(node), &Method::GET, "/v1/cluster", None, limit).await {
-                Ok((_, body)) if self.membership.admits(node, &body) => return Ok(node.clone()),
+                Ok((_, body)) if self.members.admits(node, &body) => return Ok(node.clone()),
                 Ok(_) => NoAnswer::NotSent("it belongs to another cluster".to_owned()),
                 Err(no_answer) => no_answer,
             };

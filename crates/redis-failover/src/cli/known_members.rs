@@ -11,7 +11,7 @@ use crate::http_addr::HttpAddr;
 
 /// The nodes that the user named, and the members that they report.
 #[derive(Clone, Debug)]
-pub(super) struct Membership {
+pub(super) struct KnownMembers {
     named: Vec<HttpAddr>,
     /// The ids in the last report.
     ids: RefCell<Vec<String>>,
@@ -19,7 +19,7 @@ pub(super) struct Membership {
 
 /// The answer to `GET /v1/cluster`.
 #[derive(Deserialize)]
-struct Report {
+struct MembersReport {
     node: String,
     members: Vec<ReportedMember>,
 }
@@ -29,14 +29,16 @@ struct ReportedMember {
     id: String,
 }
 
-impl Membership {
+impl KnownMembers {
     pub(super) fn of(named: &[HttpAddr]) -> Self {
         Self { named: named.to_vec(), ids: RefCell::default() }
     }
 
     /// Whether a node with this answer to `GET /v1/cluster` may be asked. An error proves nothing, and is left to the request.
     pub(super) fn admits(&self, addr: &HttpAddr, answer: &[u8]) -> bool {
-        let Ok(Report { node, members }) = serde_json::from_slice(answer) else { return true };
+        let Ok(MembersReport { node, members }) = serde_json::from_slice(answer) else {
+            return true;
+        };
         let is_member = self.named.contains(addr) || self.ids.borrow().contains(&node);
         if is_member {
             self.ids.replace(members.into_iter().map(|member| member.id).collect());
