@@ -180,9 +180,8 @@ fn is_local(addr: &ListenAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use std::fs;
+    use std::path::PathBuf;
 
     use super::*;
     use crate::config::{ListenTlsConfig, SentinelUser};

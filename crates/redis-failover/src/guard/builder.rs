@@ -165,27 +165,16 @@ impl Builder {
         engine.start_followers(&config, tasks);
         #[cfg_attr(not(feature = "http"), expect(unused_variables))]
         let served = listeners.serve(&config, &engine, tasks);
-        let Engine {
-            requests,
-            reloader,
-            published,
-            cluster,
-            logins,
-            dispatcher,
-            notices,
-            ended,
-            ..
-        } = engine;
         Ok(Guard {
-            requests,
-            reloader,
-            published,
-            cluster,
-            logins,
-            dispatcher,
-            notices,
+            requests: engine.requests,
+            reloader: engine.reloader,
+            published: engine.published,
+            cluster: engine.cluster,
+            logins: engine.logins,
+            dispatcher: engine.dispatcher,
+            notices: engine.notices,
             tasks: std::mem::take(tasks),
-            ended,
+            ended: engine.ended,
             http_addr,
             sentinel_port,
             #[cfg(feature = "http")]

@@ -229,7 +229,7 @@ impl Codis {
             return Ok(CodisPlan::Done);
         }
         if !promoting.state.is_empty() && promoting.index != index {
-            // Completing it here would make a second master of a replica, without a person who knows of that.
+            // Completing it makes a replica a second master for a moment, so a person has to decide that.
             let other = group.servers.get(promoting.index).map_or("ADDR", |server| &server.addr);
             return Err(format!(
                 "codis is promoting another server of its group {id}, and promotes only one at a time: remove dead proxies, \

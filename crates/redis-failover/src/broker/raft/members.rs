@@ -177,14 +177,17 @@ impl RaftBroker {
     /// Nodes without a record that have to be invited, each with the members at its address: configured nodes, and members
     /// that have lost their store and cannot ask to join, because their `raft_cluster` names no member that runs.
     async fn newcomers(&self, running: &RunningRaft) -> Vec<(Addr, BTreeSet<MemberId>)> {
-        let members_that = |answer: bool| -> BTreeSet<Addr> {
-            let members = self.members().into_iter().filter(|one| one.reachable == answer);
-            members.filter_map(|one| one.addr).collect()
-        };
-        let (reached, silent) = (members_that(true), members_that(false));
+        let members = self.members();
+        let [reached, silent] = [true, false].map(|reachable| -> BTreeSet<&Addr> {
+            members
+                .iter()
+                .filter(|one| one.reachable == reachable)
+                .filter_map(|one| one.addr.as_ref())
+                .collect()
+        });
         let configured = &self.0.settings.cluster;
         let outside = configured.iter().filter(|addr| running.members_at(addr).is_empty());
-        let asked = outside.chain(silent.difference(&reached));
+        let asked = outside.chain(silent.difference(&reached).copied());
         let answers = join_all(asked.map(|addr| self.hello(addr, ANSWER_TIMEOUT))).await;
         let newcomer = |(addr, answer)| {
             let HelloAnswer::Fresh(FreshNode { list, .. }) = answer else { return None };
