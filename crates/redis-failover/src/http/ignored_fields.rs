@@ -17,6 +17,8 @@ const LIMITING_FIELDS: [&str; 7] =
 /// What clients may call the end of a pause or a rule.
 const END_FIELDS: [&str; 3] = ["until", "until_at", "expires_at"];
 
+const NO_DRY_RUN: &str = "dry_run has no effect here: only switchover and failover have a dry run";
+
 /// Passes on all other requests.
 pub(super) async fn guard(
     State(limits): State<Limits>,
@@ -32,6 +34,16 @@ pub(super) async fn guard(
     {
         Some(why) => Err(Problem::bad_request(format!("{why}; nothing was changed"))),
         None => Ok(next.run(Request::from_parts(head, body.into())).await),
+    }
+}
+
+/// For a route that reads a query or a form itself.
+pub(super) fn refuse_dry_run(form: &[u8]) -> Result<(), Problem> {
+    let is_dry_run = form_urlencoded::parse(form)
+        .any(|(key, value)| is_same_name("dry_run", &key) && !matches!(&*value, "false" | "0"));
+    match is_dry_run {
+        true => Err(Problem::bad_request(format!("{NO_DRY_RUN}; nothing was changed"))),
+        false => Ok(()),
     }
 }
 
@@ -53,9 +65,7 @@ fn in_body(path: &str, body: &[u8]) -> Option<String> {
     let route: Vec<&str> = path.strip_prefix("/v1/")?.split('/').collect();
 
     if find("dry_run").is_some() && !matches!(route[..], ["groups", _, "switchover" | "failover"]) {
-        return Some(
-            "dry_run has no effect here: only switchover and failover have a dry run".to_owned(),
-        );
+        return Some(NO_DRY_RUN.to_owned());
     }
     if find("group").is_some() && matches!(route[..], ["pause" | "resume"]) {
         return Some("group has no effect here: the group belongs in the path".to_owned());

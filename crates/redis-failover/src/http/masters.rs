@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::reply::{ErrorCode, Problem};
-use super::{ApiState, body};
+use super::{ApiState, body, ignored_fields};
 use crate::config::parse_servers;
 
 const FIELD: &str = "masters";
@@ -125,7 +125,10 @@ fn names_a_group(item: &str) -> bool {
 async fn items(context: &ApiState, request: Request) -> Result<Vec<String>, Problem> {
     let (head, body) = request.into_parts();
     let body = body::read(body, &context.limits).await?;
-    let in_query = body::values(head.uri.query().unwrap_or_default().as_bytes(), FIELD);
+    let query = head.uri.query().unwrap_or_default().as_bytes();
+    ignored_fields::refuse_dry_run(query)?;
+    ignored_fields::refuse_dry_run(&body)?;
+    let in_query = body::values(query, FIELD);
     let in_form = body::form_values(&head.headers, &body, FIELD)?;
     if !in_query.is_empty() && !in_form.is_empty() {
         return Err(Problem::bad_request(format!(

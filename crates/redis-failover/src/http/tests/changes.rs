@@ -197,6 +197,23 @@ async fn a_field_in_the_query_does_not_cause_a_larger_change_than_was_asked_for(
 }
 
 #[tokio::test]
+async fn a_dry_run_does_not_change_the_list_of_masters() {
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
+    let form = Some("application/x-www-form-urlencoded");
+    for (method, uri, body) in [
+        ("PUT", "/master?masters=127.0.0.1:1&dry_run=true", ""),
+        ("POST", "/master?dryRun", "masters=127.0.0.1:1"),
+        ("DELETE", "/master", "masters=cache&dry-run=1"),
+    ] {
+        let message = rig.send(method, uri, form, body).await.error(400, "bad_request");
+        assert!(message.starts_with("dry_run has no effect"), "{uri}: {message}");
+    }
+    assert_eq!(rig.asked(), []);
+    let real = rig.send("DELETE", "/master?masters=cache&dry_run=false", None, "").await;
+    assert_eq!(real.status, StatusCode::OK);
+}
+
+#[tokio::test]
 async fn a_field_of_another_route_does_not_cause_a_larger_change_than_was_asked_for() {
     let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let rule = "/v1/groups/cache/rules/127.0.0.1:1";
