@@ -8,7 +8,7 @@ use memchr::memmem;
 use tokio::time::{Instant, timeout_at};
 
 use super::Failure;
-use super::nodes::{Nodes, segment};
+use super::nodes::{Nodes, READ_TIMEOUT, segment};
 use crate::http_addr::HttpAddr;
 
 /// An idle node sends a keepalive every 10 s.
@@ -46,7 +46,7 @@ impl EventSource {
     /// # Errors
     /// If no node accepts it.
     pub(super) async fn open(nodes: &Nodes) -> Result<Self, Failure> {
-        Self::open_path(nodes, "/v1/events").await
+        Self::open_path(nodes, "/v1/events", READ_TIMEOUT).await
     }
 
     /// Like `open`, and also for groups that change without a line in the log.
@@ -54,19 +54,23 @@ impl EventSource {
     /// # Errors
     /// If no node accepts another subscriber.
     pub(super) async fn with_updates(nodes: &Nodes) -> Result<Self, Failure> {
-        Self::open_path(nodes, "/v1/events?updates=true").await
+        Self::open_path(nodes, "/v1/events?updates=true", READ_TIMEOUT).await
     }
 
-    /// Like `open`, for one group only.
+    /// Like `open`, for one group only. Each node has `limit` to begin its answer.
     ///
     /// # Errors
     /// If no node accepts another subscriber.
-    pub(super) async fn of_group(nodes: &Nodes, group: &str) -> Result<Self, Failure> {
-        Self::open_path(nodes, &format!("/v1/events?group={}", segment(group))).await
+    pub(super) async fn of_group(
+        nodes: &Nodes,
+        group: &str,
+        limit: Duration,
+    ) -> Result<Self, Failure> {
+        Self::open_path(nodes, &format!("/v1/events?group={}", segment(group)), limit).await
     }
 
-    async fn open_path(nodes: &Nodes, path: &str) -> Result<Self, Failure> {
-        let (node, body) = nodes.listen(path).await?;
+    async fn open_path(nodes: &Nodes, path: &str, limit: Duration) -> Result<Self, Failure> {
+        let (node, body) = nodes.listen(path, limit).await?;
         Ok(Self { node, body, pending: Vec::new(), searched: 0, silent_at: None })
     }
 

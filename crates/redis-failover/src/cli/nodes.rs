@@ -37,7 +37,7 @@ const ADDR_ENVIRONMENT: &str = "REDIS_FAILOVER_ADDR";
 const ADDR_DEFAULT: &str = "127.0.0.1:11000";
 
 /// Maximum time until a node begins to answer a simple question.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for a change other than a switchover or failover. A node answers it within 10 s.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// After this time without a sign of life, the next node is tried as well.
@@ -266,26 +266,28 @@ impl Nodes {
     /// Begins to read a stream, from the first node that sends it.
     ///
     /// # Errors
-    /// If no node does.
-    pub(super) async fn listen(&self, path: &str) -> Result<(HttpAddr, Incoming), Failure> {
+    /// If no node does within `limit`.
+    pub(super) async fn listen(
+        &self,
+        path: &str,
+        limit: Duration,
+    ) -> Result<(HttpAddr, Incoming), Failure> {
+        let open = |node: HttpAddr| async move {
+            let why = match send(self.recipient(&node), &Method::GET, path, None, limit).await {
+                Ok(response) => match response.status() {
+                    status if status.is_success() => return Ok((node, response.into_body())),
+                    StatusCode::CONFLICT => "it has too many event subscribers".to_owned(),
+                    status => format!("it answers with {status}"),
+                },
+                Err(no_answer) => return Err(self.note_silence(&node, no_answer)),
+            };
+            Err((node, why))
+        };
         let addrs = self.addrs.borrow().clone();
-        let mut silent = Vec::new();
-        for node in addrs {
-            match send(self.recipient(&node), &Method::GET, path, None, READ_TIMEOUT).await {
-                Ok(response) if response.status().is_success() => {
-                    self.put_first(&node);
-                    return Ok((node, response.into_body()));
-                }
-                Ok(response) if response.status() == StatusCode::CONFLICT => {
-                    silent.push((node, "it has too many event subscribers".to_owned()));
-                }
-                Ok(response) => {
-                    silent.push((node, format!("it answers with {}", response.status())));
-                }
-                Err(no_answer) => silent.push(self.note_silence(&node, no_answer)),
-            }
-        }
-        Err(Failure::new(Exit::NotAsked, no_answer_message(&silent)))
+        first_success(addrs.into_iter().map(open), HEAD_START)
+            .await
+            .inspect(|(node, _)| self.put_first(node))
+            .map_err(|silent| Failure::new(Exit::NotAsked, no_answer_message(&silent)))
     }
 
     /// Looks up the names of all nodes in advance. Never returns.
@@ -413,6 +415,9 @@ pub(super) fn segment(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::time::timeout;
+
     use super::*;
 
     #[test]
@@ -450,6 +455,25 @@ mod tests {
         assert_eq!(order(), ["d:4", "c:3", "a:1", "b:2"]);
         let error = parse(",").expect_err("no node").to_string();
         assert_eq!(error, "flag -nodes: no node is named: write http://host:port");
+    }
+
+    #[tokio::test]
+    async fn a_node_that_hangs_does_not_hold_up_the_stream_of_another() {
+        let bind = async || tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let listeners = [bind().await, bind().await];
+        let [hung, live] = listeners.each_ref().map(|one| one.local_addr().expect("it is bound"));
+        let origin = Origin::Flag { name: NODES };
+        let nodes = Nodes::parse(&format!("{hung},{live}"), &origin, NodeLogin::default());
+        let nodes = nodes.expect("two nodes");
+        let answer = async {
+            let (mut client, _) = listeners[1].accept().await.expect("a client");
+            client.readable().await.expect("a request");
+            client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.expect("it reads");
+            client
+        };
+        let both = async { tokio::join!(nodes.listen("/", Duration::from_hours(1)), answer) };
+        let (opened, _client) = timeout(Duration::from_secs(20), both).await.expect("no wait");
+        assert_eq!(opened.expect("a stream").0.to_string(), live.to_string());
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::routed_group::{ChangeStatus, RoutedGroup};
 
 /// How often a node is polled in addition to its event stream, to check that it is alive and to read the lag of replicas.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long it may take to answer.
+/// How long it may take to answer, or to open a stream. There are no polls meanwhile.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after no node has accepted another listener.
 const LISTEN_PAUSE: Duration = Duration::from_secs(5);
@@ -138,7 +138,7 @@ impl<'a> Follower<'a> {
         if self.refused_at.is_some_and(|at| at.elapsed() < LISTEN_PAUSE) {
             return;
         }
-        let opened = EventSource::of_group(self.nodes, &self.group).await;
+        let opened = EventSource::of_group(self.nodes, &self.group, POLL_TIMEOUT).await;
         match (&opened, self.refused_at) {
             (Err(failure), None) => tracing::warn!(
                 "no node sends events, so a new master is found up to a second late: {}",
