@@ -50,6 +50,13 @@ pub(crate) struct ClusterView {
     pub(crate) timing: Timing,
 }
 
+impl ClusterView {
+    /// The members that count for a quorum.
+    pub(crate) fn voters(&self) -> impl Iterator<Item = &MemberView> {
+        self.members.iter().filter(|member| member.role != MemberRole::Learner)
+    }
+}
+
 /// How long the other members take to answer, and how long they may.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Timing {

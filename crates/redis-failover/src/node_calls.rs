@@ -108,6 +108,9 @@ pub(crate) struct NodeStatus {
     /// program acts on a group. Older releases do not send this, and drop both.
     #[serde(default)]
     pub(crate) keeps_settings: bool,
+    /// Whether its disk hangs, so that it takes no part in decisions. Older releases do not send this.
+    #[serde(default)]
+    pub(crate) disk_hangs: bool,
 }
 
 impl NodeStatus {

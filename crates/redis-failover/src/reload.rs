@@ -213,17 +213,17 @@ impl ReloaderInner {
         Ok(Reloaded { added, needs_restart })
     }
 
-    /// Refuses to raise a quorum above the number of members. The file may describe a cluster that needs a restart first.
+    /// Refuses to raise a quorum above the number of voters. The file may describe a cluster that needs a restart first.
     fn check_quorum(&self, before: &Config, next: &Config) -> Result<(), ConfigError> {
         let highest = |config: &Config| {
             let of_groups = config.groups.iter().filter_map(|group| group.policy.as_ref());
             of_groups.fold(config.policy.quorum, |most, policy| most.max(policy.quorum))
         };
-        let (quorum, members) = (highest(next), self.cluster.view().members.len());
-        if quorum > highest(before) && (1..quorum).contains(&members) {
+        let (quorum, voters) = (highest(next), self.cluster.view().voters().count());
+        if quorum > highest(before) && (1..quorum).contains(&voters) {
             return Err(ConfigError::Invalid(format!(
                 "quorum is {quorum}, but the cluster has only {}, so no master could be replaced: add the nodes first",
-                counted(members, "member")
+                counted(voters, "member")
             )));
         }
         Ok(())

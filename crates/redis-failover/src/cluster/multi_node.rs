@@ -123,7 +123,12 @@ impl MultiNodeCluster {
             sentinel: self.sentinel.clone(),
             log_index: self.broker.log_index(),
             keeps_settings: true,
+            disk_hangs: self.disk_hangs(),
         }
+    }
+
+    fn disk_hangs(&self) -> bool {
+        matches!(&self.broker, Broker::Raft(raft) if raft.disk_hangs())
     }
 
     /// The members and everything that this node knows about them.
@@ -153,6 +158,7 @@ impl MultiNodeCluster {
     fn fill_in_status(&self, member: &mut MemberView, now: Time) {
         if member.id == self.me {
             member.http = self.http.clone();
+            member.reachable &= !self.disk_hangs();
             return;
         }
         let answer = self.statuses().get(&member.id).cloned();
@@ -166,7 +172,9 @@ impl MultiNodeCluster {
         // A node that answers may still refuse the messages of Raft. Only the leader sends these to all members.
         let leads_raft = matches!(self.broker, Broker::Raft(_))
             && self.broker.leader().as_ref() == Some(&self.me);
-        member.reachable |= age < SILENCE_MAX && !leads_raft;
+        if age < SILENCE_MAX {
+            member.reachable = (member.reachable || !leads_raft) && !status.disk_hangs;
+        }
     }
 
     pub(super) fn neighbours(&self) -> Vec<Neighbour> {

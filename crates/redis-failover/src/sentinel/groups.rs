@@ -8,7 +8,6 @@ use super::SentinelState;
 use super::maps::{self, SharedFields};
 use super::reply::{ClientReply, Proto, put_array_head};
 use super::request::text;
-use crate::broker::MemberRole;
 use crate::routed_group::RoutedGroup;
 
 pub(super) fn role(context: &SentinelState) -> ClientReply {
@@ -102,10 +101,8 @@ pub(super) fn is_down(context: &SentinelState, args: &[Bytes]) -> ClientReply {
 pub(super) fn check_quorum(context: &SentinelState, name: &str) -> ClientReply {
     let Some(group) = context.group(name) else { return no_such_master() };
     let cluster = context.cluster.view();
-    let me = context.published.node();
-    let voters = cluster.members.iter().filter(|member| member.role != MemberRole::Learner);
-    let all = voters.clone().count().max(1);
-    let usable = voters.filter(|member| member.reachable || member.id == *me).count().max(1);
+    let all = cluster.voters().count().max(1);
+    let usable = cluster.voters().filter(|member| member.reachable).count().max(1);
     let needed = match cluster.broker {
         // The leader is elected in the store, so that one node is enough.
         "zk" | "etcd" => 1,

@@ -75,6 +75,28 @@ fn a_leader_whose_disk_hangs_leaves_the_failover_to_the_others() {
 }
 
 #[test]
+fn no_node_counts_on_a_follower_whose_disk_hangs() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (cluster, disks) = guard(&group);
+    let (leader, follower) = (cluster.leader_of_all(), cluster.follower());
+    let wait_for_reachable = |count: usize| {
+        for node in 0..3 {
+            wait_until("the node counts the usable members", PATIENCE, || {
+                let members = cluster.node(node).get("/v1/cluster").body;
+                (members.matches(r#""reachable":true"#).count() == count).then_some(())
+            });
+        }
+    };
+    for change in ["/v1/pause", "/v1/resume", "/v1/pause"] {
+        disks.hang(follower);
+        assert_eq!(cluster.node(leader).post(change, "").status, 200);
+        wait_for_reachable(2);
+        disks.release(follower);
+        wait_for_reachable(3);
+    }
+}
+
+#[test]
 fn a_failover_waits_for_a_disk_that_the_majority_needs() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let (mut cluster, disks) = guard(&group);

@@ -88,6 +88,11 @@ impl RaftBroker {
         }
     }
 
+    /// Whether a write of this node does not end.
+    pub(crate) fn disk_hangs(&self) -> bool {
+        lock(&self.0.disk_problem).is_some()
+    }
+
     /// Reports a store that was deleted. Writes to its open file still succeed.
     pub(super) async fn watch_directory(&self) {
         loop {

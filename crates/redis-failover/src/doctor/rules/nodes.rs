@@ -5,10 +5,10 @@ use failover_core::view::StatusView;
 
 use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, common_host, listed};
-use crate::broker::{MemberRole, MemberView};
+use crate::broker::MemberView;
 
 fn voters<'a>(case: &Case<'a>) -> Vec<&'a MemberView> {
-    case.cluster.members.iter().filter(|member| member.role != MemberRole::Learner).collect()
+    case.cluster.voters().collect()
 }
 
 const LONG_DOWN_TIME_SECS: u64 = 500;
