@@ -104,7 +104,7 @@ mod requests;
 #[cfg(test)]
 mod reserved_port;
 mod resolve;
-mod restored;
+mod reverted_roles;
 mod routed_group;
 mod sentinel;
 mod start_error;

@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::listen::Connections;
 use crate::redis::Unannounced;
-use crate::restored::restored_master_warning;
+use crate::reverted_roles::reverted_role_warning;
 
 /// Text between the diagnosis of a group and the reason why its next failover would fail.
 const NEXT_WOULD_FAIL: &str = "; but the next failover would fail: ";
@@ -185,7 +185,7 @@ impl Published {
     fn add_repeated_problem(&self, view: &mut GroupView) {
         let diagnosis = &mut view.diagnosis;
         if diagnosis.name == Diagnosis::Flapping.name()
-            && let Some(why) = restored_master_warning(&view.history, self.now())
+            && let Some(why) = reverted_role_warning(&view.history, self.now())
         {
             diagnosis.reason = format!("{}; {why}", diagnosis.reason);
         }

@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::{ApiState, HEALTH_PROBLEMS_MAX, reply};
 use crate::open_files::instance_capacity;
 use crate::published::Published;
-use crate::restored::restored_master_warning;
+use crate::reverted_roles::reverted_role_warning;
 
 /// The loop completes ten rounds a second. After this time without one, it is broken or lacks processor time.
 pub(super) const LOOP_STALL_MAX: Duration = Duration::from_secs(5);
@@ -71,7 +71,7 @@ pub(crate) fn problems(published: &Published) -> Vec<String> {
     let now = published.now();
     problems.extend(groups.iter().filter_map(|group| {
         // The diagnosis of a group that keeps failing over already says so.
-        let why = restored_master_warning(&group.history, now)
+        let why = reverted_role_warning(&group.history, now)
             .filter(|why| !group.diagnosis.reason.contains(why))?;
         Some(format!("the group {}: {why}", group.name))
     }));

@@ -1,10 +1,9 @@
 //! The operator commands, with real servers and nodes: their output, their effects and their exit
 //! status.
 
-use std::io::{Read as _, Write as _};
+use std::io::Read as _;
 use std::net::TcpListener;
 use std::process::Stdio;
-use std::thread::{self, JoinHandle};
 
 use serde_json::{Value, json};
 
@@ -291,24 +290,6 @@ fn a_node_of_another_cluster_at_the_address_of_the_leader_is_not_asked() {
     assert!(view["master"] == name && !view.to_string().contains("never"), "{view:#}");
 }
 
-/// A node that shows that it is alive, and then gives this answer. The thread returns the request that got it.
-fn pretend(answer: String) -> (String, JoinHandle<String>) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let addr = listener.local_addr().expect("it is bound").to_string();
-    let asked = thread::spawn(move || {
-        let reply = |answer: String| {
-            let (mut stream, _) = listener.accept().expect("somebody asks");
-            let mut request = [0; 4096];
-            let length = stream.read(&mut request).expect("it is a request");
-            stream.write_all(answer.as_bytes()).expect("the answer is waited for");
-            String::from_utf8_lossy(&request[..length]).into_owned()
-        };
-        assert!(reply(http("200 OK", &json!({}))).starts_with("GET "));
-        reply(answer)
-    });
-    (addr, asked)
-}
-
 #[test]
 fn an_unknown_outcome_is_never_reported_as_a_failure() {
     let replaced = |outcome: &str| {
@@ -334,7 +315,7 @@ fn an_unknown_outcome_is_never_reported_as_a_failure() {
         (http("409 Conflict", &error("busy", None)), 3, "a sentence"),
         (http("400 Bad Request", &error("bad_request", None)), 2, "a sentence"),
     ] {
-        let (node, asked) = pretend(answer);
+        let (node, asked) = pretended::once(answer);
         let other = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         other.set_nonblocking(true).expect("a listener can be asked");
         let nodes = format!("{node},{}", other.local_addr().expect("it is bound"));
@@ -348,8 +329,9 @@ fn an_unknown_outcome_is_never_reported_as_a_failure() {
         }
     }
     // A node that certainly did nothing names the leader, which is asked next.
-    let (leader, asked) = pretend(http("200 OK", &replaced("done")));
-    let (node, _) = pretend(http("503 Service Unavailable", &error("no_leader", Some(&leader))));
+    let (leader, asked) = pretended::once(http("200 OK", &replaced("done")));
+    let (node, _) =
+        pretended::once(http("503 Service Unavailable", &error("no_leader", Some(&leader))));
     ends(&node, &["switchover", "shop", "--yes", "--timeout", "700"], 0);
     let asked = asked.join().expect("it answered");
     assert!(asked.starts_with("POST /v1/groups/shop/switchover HTTP/1.1\r\n"), "{asked}");

@@ -19,6 +19,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::bootstrap::HelloAnswer;
 use super::message::{FreshNode, MemberAnswer, MemberCall};
+use super::network::is_outside;
 use super::types::{LogId, MemberId, MemberMetrics, name};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::repeated_message::RepeatedMessage;
@@ -316,10 +317,7 @@ impl RunningRaft {
 
     /// Whether this node knows the members and is not one of them.
     pub(super) fn is_outside(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let seen = metrics.borrow_watched();
-        let mut members = seen.membership_config.nodes().peekable();
-        members.peek().is_some() && members.all(|(id, _)| *id != self.network.own)
+        is_outside(&self.raft, self.network.own)
     }
 
     pub(super) fn leader(&self) -> Option<Addr> {

@@ -258,16 +258,21 @@ impl Network {
 
 /// Refuses a sender that is not a member, as far as is known here. A node that knows no member yet accepts every sender.
 fn check_member(raft: &Raft, sender: MemberId) -> Result<(), String> {
-    let metrics = raft.metrics();
-    let seen = metrics.borrow_watched();
-    let mut members = seen.membership_config.nodes().peekable();
-    if members.peek().is_none() || members.any(|(id, _)| *id == sender) {
+    if !is_outside(raft, sender) {
         return Ok(());
     }
     Err(format!(
         "{sender} is not a member: it was removed or replaced, or has not been added yet; if it has an outdated \
          raft_data_dir, stop it, empty that, and start it again"
     ))
+}
+
+/// Whether this node knows the members, and `node` is not one of them.
+pub(super) fn is_outside(raft: &Raft, node: MemberId) -> bool {
+    let metrics = raft.metrics();
+    let seen = metrics.borrow_watched();
+    let mut members = seen.membership_config.nodes().peekable();
+    members.peek().is_some() && members.all(|(id, _)| *id != node)
 }
 
 #[cfg(test)]

@@ -28,7 +28,8 @@ async fn changes_without_a_notice_are_sent_to_clients_that_ask_for_updates() {
         router(rig.context.clone()).oneshot(request).await.expect("infallible").into_body()
     };
     let mut all = open("/v1/events?updates=true").await;
-    let mut told = open("/v1/events").await;
+    // An empty name means all groups.
+    let mut told = open("/v1/events?group=").await;
     for body in [&mut all, &mut told] {
         let (event, data) = next(body).await;
         assert_eq!((&*event, data["groups"].as_array().map(Vec::len)), ("snapshot", Some(2)));

@@ -244,6 +244,14 @@ fn a_takeover_that_left_nobody_acting_says_so_and_is_completed_after_the_master_
     let ended = Daemon::run(&["takeover", "--back", &from, &dying, "--yes", "cache"], &[]);
     assert_ends(&ended, 4, "The nodes may have paused the group");
 
+    // There is no hurry to act on servers that cannot be commanded.
+    let mut locked_out = node.get("/v1/groups/cache").json;
+    locked_out["group"]["instances"][0]["how"] = "auth".into();
+    locked_out["broker"] = "raft".into();
+    let locked_out = format!("--nodes={}", pretended::node(&locked_out, None));
+    let ended = Daemon::run(&["takeover", &from, &locked_out, "--yes", "cache"], &[]);
+    assert_ends(&ended, 3, "refuses the login of the node");
+
     group.master.kill9();
     node.wait_for("cache", PATIENCE, |view| {
         instance(view, &group.master.addr()).is_some_and(|seen| seen["state"] == "down")

@@ -14,7 +14,7 @@ const TIMES_MIN: usize = 3;
 const WINDOW: Duration = Duration::from_secs(3600);
 
 /// Which server is made a master again and again, and what to do about it: a sentence. The history is newest first.
-pub(crate) fn restored_master_warning(history: &[Arc<HistoryEntry>], now: Time) -> Option<String> {
+pub(crate) fn reverted_role_warning(history: &[Arc<HistoryEntry>], now: Time) -> Option<String> {
     let mut times: BTreeMap<&Addr, usize> = BTreeMap::new();
     // A master that was replaced while it was away comes back as a master by itself, once.
     let mut replaced = BTreeSet::new();
@@ -72,10 +72,10 @@ mod tests {
     fn a_server_that_comes_back_as_a_master_again_and_again_is_named() {
         let history =
             [demotion("a:1", 90), demotion("a:1", 60), demotion("b:1", 50), demotion("a:1", 40)];
-        let why = restored_master_warning(&history, at(91)).expect("it is a pattern");
+        let why = reverted_role_warning(&history, at(91)).expect("it is a pattern");
         assert!(why.starts_with("a:1 came back as a master 3 times"), "{why}");
-        assert_eq!(restored_master_warning(&history, at(100)), None, "the first is too long ago");
-        assert_eq!(restored_master_warning(&history[1..], at(91)), None);
+        assert_eq!(reverted_role_warning(&history, at(100)), None, "the first is too long ago");
+        assert_eq!(reverted_role_warning(&history[1..], at(91)), None);
     }
 
     fn failover(addr: &str, minute: u64) -> Arc<HistoryEntry> {
@@ -89,9 +89,9 @@ mod tests {
     fn a_master_that_returns_after_each_of_its_failovers_is_not_named() {
         let crash = |minute| [demotion("a:1", minute + 1), failover("a:1", minute)];
         let mut history = [50, 40, 30].map(crash).concat();
-        assert_eq!(restored_master_warning(&history, at(60)), None);
+        assert_eq!(reverted_role_warning(&history, at(60)), None);
         history.splice(..0, [58, 56, 54].map(|minute| demotion("a:1", minute)));
-        let why = restored_master_warning(&history, at(60)).expect("no failover explains these");
+        let why = reverted_role_warning(&history, at(60)).expect("no failover explains these");
         assert!(why.starts_with("a:1 came back as a master 3 times"), "{why}");
     }
 
@@ -102,6 +102,6 @@ mod tests {
             Arc::new(HistoryEntry { outcome: Outcome::Failed, ..entry })
         };
         let history = [demotion("a:1", 4), failed(3), failed(2), failed(1)];
-        assert_eq!(restored_master_warning(&history, at(5)), None);
+        assert_eq!(reverted_role_warning(&history, at(5)), None);
     }
 }
