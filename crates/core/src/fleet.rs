@@ -348,7 +348,7 @@ impl Fleet {
         }
         slot.recount(now, &mut self.crowd);
         slot.rearm(now, name, timers);
-        if starts.is_starting(name) && slot.group.is_known() {
+        if starts.is_starting(name) && slot.group.has_probed_all() {
             starts.release(name);
         }
         if slot.group.may_overlap(&self.owners) {

@@ -21,6 +21,7 @@
 //! | the connection ends | at once, on a new connection | [`Schedule::connection_ended`] |
 //! | a probe has no answer within [`Schedule::reply_deadline`] | at once, on a new connection | [`Schedule::reconnect_now`] |
 //! | the new connection fails | after 1, 2, 4 … 25 ms; later once in `dead_interval` | [`Schedule::back_off`] |
+//! | a restarted master loads its data | after 25 ms; later once in `dead_interval` | [`Schedule::hurry`] |
 //! | the instance answers again | on the grid | [`Schedule::replied`] |
 //!
 //! When the connection to a master ends, its replicas are probed at the same time (`Group::ended`).
@@ -32,7 +33,8 @@
 //!
 //! - Those that are down share a fixed number of probes a second ([`Schedule::share_probes`]), and a refused connection is
 //!   tried again later ([`Schedule::delay_after_refusal`]).
-//! - While the crowd grows quickly, which is called a *rush*, healthy instances get a [`rush_pause`] after each answer.
+//! - While the crowd grows quickly, which is called a *rush*, healthy instances get a [`rush_pause`] after each answer,
+//!   unless a decision waits for their facts or their key count.
 //!
 //! # Overload
 //!
@@ -292,7 +294,12 @@ impl Schedule {
 
     /// A new connection was accepted and closed. A host does that while it removes a dead process, and refuses connections a
     /// moment later, so the first retry has no pause.
-    pub(crate) fn closed(&mut self, now: Time, condition: Condition, policy: &Policy) {
+    pub(crate) fn new_connection_closed(
+        &mut self,
+        now: Time,
+        condition: Condition,
+        policy: &Policy,
+    ) {
         let is_first = self.backoff == RECONNECT_MIN;
         self.back_off(now, condition, policy);
         if is_first {
@@ -336,6 +343,12 @@ impl Schedule {
             times => policy.reconnect_interval_max.saturating_mul(times).min(policy.check_interval),
         };
         self.next_at = self.next_at.max(now + pause.max(by_crowd));
+    }
+
+    /// Moves to the grid of a new `check_interval`, without waiting for the end of the old one.
+    pub(crate) fn reschedule(&mut self, now: Time, addr: &Addr, is: Condition, policy: &Policy) {
+        self.phase = grid::phase_of(addr, policy);
+        self.next_at = self.next_at.min(self.next_regular(now, is, policy));
     }
 
     /// Delays the next probe, unless a decision waits for it.

@@ -165,7 +165,7 @@ impl Watch {
                 let before = self.signs();
                 self.begin_trouble(asked_at).note_failed(&outcome);
                 self.how = How::Silent;
-                self.schedule.closed(now, self.condition(), policy);
+                self.schedule.new_connection_closed(now, self.condition(), policy);
                 before != self.signs()
             }
             Probed::NotAsked(why) => {
@@ -180,9 +180,9 @@ impl Watch {
             Probed::Garbage(ref why)
             | Probed::Unreachable(ref why)
             | Probed::Unresolved(ref why) => {
-                self.schedule.back_off(now, self.condition(), policy);
                 let before = self.signs();
                 self.begin_trouble(asked_at).note_failed(&outcome);
+                self.schedule.back_off(now, self.condition(), policy);
                 self.how = if let Probed::Garbage(_) = outcome {
                     How::Garbage
                 } else if let Probed::Unresolved(_) = outcome {
@@ -398,7 +398,7 @@ impl Watch {
         }
         let was_down = self.state == State::Down;
         if let Some(trouble) = &mut self.trouble
-            && trouble.discard((now, stalled), was_down, self.absence.idle_at(), policy)
+            && trouble.exclude_stall((now, stalled), was_down, self.absence.idle_at(), policy)
         {
             self.schedule.reconnect_now(now);
         }

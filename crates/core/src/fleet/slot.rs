@@ -37,7 +37,7 @@ impl GroupSlot {
 
     /// Updates the number of failing instances.
     pub(super) fn recount(&mut self, now: Time, crowd: &mut Crowd) {
-        let counted = std::mem::replace(&mut self.in_trouble, self.group.in_trouble());
+        let counted = std::mem::replace(&mut self.in_trouble, self.group.trouble_count());
         crowd.recount(now, counted, self.in_trouble);
     }
 

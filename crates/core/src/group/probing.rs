@@ -49,12 +49,12 @@ impl Group {
     }
 
     /// Whether each instance answered at least once, or is known not to answer.
-    pub(crate) fn is_known(&self) -> bool {
+    pub(crate) fn has_probed_all(&self) -> bool {
         !self.knowledge.watches.values().any(Watch::is_unheard)
     }
 
     /// How many instances are failing as seen from this node, or are loading their data after a restart.
-    pub(crate) fn in_trouble(&self) -> usize {
+    pub(crate) fn trouble_count(&self) -> usize {
         self.knowledge.watches.values().filter(|watch| watch.lost_since().is_some()).count()
     }
 
@@ -122,9 +122,7 @@ impl Group {
         let was_read = matches!(outcome, Probed::Replied { facts: Some(_), .. });
         let mut changed = watch.probed(ctx.now, seq, outcome, policy);
         changed |= watch.update(ctx.now, policy);
-        if *addr != record.master {
-            watch.hurry_loading(ctx.now, policy);
-        }
+        watch.hurry_loading(ctx.now, policy);
         if refused {
             // The leader has to see soon when an old master returns.
             let rush = if ctx.leads() { Duration::ZERO } else { ctx.rush_pause(policy) };

@@ -108,6 +108,9 @@ impl Group {
     /// Replaces the configured rules. Run-time settings still override them.
     pub(crate) fn configure(&mut self, ctx: &Context<'_>, policy: Arc<Policy>) {
         if self.knowledge.policy.configure(policy, &self.knowledge.record) {
+            for (addr, watch) in self.knowledge.watches.iter_mut() {
+                watch.reschedule(ctx.now, addr, &self.knowledge.policy);
+            }
             self.standing_changed(ctx);
         }
     }

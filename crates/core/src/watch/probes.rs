@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Watch;
+use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::policy::Policy;
 use crate::schedule::{Condition, ROUND_TRIPS_TO_REPLY};
@@ -34,6 +35,11 @@ impl Watch {
         policy.corroboration_timeout + self.schedule.usual_wait() * ROUND_TRIPS_TO_REPLY
     }
 
+    /// The policy has changed.
+    pub(crate) fn reschedule(&mut self, now: Time, addr: &Addr, policy: &Policy) {
+        self.schedule.reschedule(now, addr, self.condition(), policy);
+    }
+
     /// There is a sign of life. Only the answer to a probe ends a silence, and the next regular one may come too late.
     pub(crate) fn recheck_trouble(&mut self, now: Time) {
         if self.trouble.is_some() {
@@ -46,7 +52,7 @@ impl Watch {
         self.facts.as_ref().is_some_and(|facts| self.schedule.take_awaited(facts.asked_at))
     }
 
-    /// Probes a restarted old master often while it loads its data, because it accepts writes as soon as it is done.
+    /// Probes a restarted master often while it loads its data. As soon as it is done, it accepts writes, and replicas copy it.
     pub fn hurry_loading(&mut self, now: Time, policy: &Policy) {
         if let Some(since) = self.loading_since().filter(|_| self.is_master()) {
             self.schedule.hurry(now, since, policy);
@@ -66,7 +72,8 @@ impl Watch {
 
     /// Leaves a healthy instance alone for this time after its last reply, unless a decision waits for it.
     pub fn put_off(&mut self, rush: Duration) {
-        if let Some(last_reply) = self.last_reply.filter(|_| self.trouble.is_none()) {
+        let may_wait = self.lost_since().is_none() && self.keys_asked().is_none();
+        if let Some(last_reply) = self.last_reply.filter(|_| may_wait) {
             self.schedule.postpone(last_reply + rush);
         }
     }

@@ -122,6 +122,35 @@ fn an_instance_that_is_always_slow_is_not_in_doubt_and_is_down_as_soon_as_any_ot
 }
 
 #[test]
+fn a_single_broken_answer_is_checked_again_at_once() {
+    let mut watch = heard();
+    let (seq, _) = pass(&mut watch, 1, 160)[0];
+    watch.probed(at(160), seq, Probed::Garbage("not RESP".to_owned()), &policy());
+    assert!(pass(&mut watch, 160, 162).first().is_some_and(|(_, fresh)| *fresh));
+}
+
+#[test]
+fn a_rush_delays_neither_a_key_count_nor_a_master_that_loads() {
+    let is_probed_in_a_rush = |mut watch: Watch| {
+        watch.put_off(Duration::from_millis(500));
+        !pass(&mut watch, 20, 200).is_empty()
+    };
+    assert!(!is_probed_in_a_rush(heard()));
+
+    let mut asked = heard();
+    asked.ask_keys(at(20), at(20));
+    assert!(is_probed_in_a_rush(asked));
+
+    let mut loading = heard();
+    loading.ended(at(10));
+    let (seq, _) = loading.due(at(10), &policy()).expect("asked at once");
+    let facts = Some(Box::new(master(at(10))));
+    let outcome = Probed::Replied { health: Health::Loading, facts, socket: None };
+    loading.probed(at(11), seq, outcome, &policy());
+    assert!(is_probed_in_a_rush(loading));
+}
+
+#[test]
 fn a_refusal_waits_for_crash_down_time() {
     let policy = Policy { crash_down_time: Duration::from_millis(500), ..policy() };
     let mut watch = heard();

@@ -27,9 +27,9 @@ pub(super) struct Outage {
     /// A probe went unanswered past its deadline, or was refused: more than an ended connection.
     away: bool,
     /// Silence does not count before this moment.
-    not_before: Time,
+    down_not_before: Time,
     /// This node stalled: a refusal does not count until there is another one.
-    unproven: bool,
+    needs_new_answer: bool,
 }
 
 impl Outage {
@@ -44,16 +44,16 @@ impl Outage {
             since: none,
             refused: self.refused.map(|_| none),
             reached: self.reached.map(|_| none),
-            not_before: none,
+            down_not_before: none,
             ..self
         }
     }
 
     /// The host refused a connection. Returns whether that is new.
     pub(super) fn note_refused(&mut self, now: Time) -> bool {
-        let known = self.refused.is_some() && !self.unproven;
+        let known = self.refused.is_some() && !self.needs_new_answer;
         self.refused.get_or_insert(now);
-        (self.unproven, self.away, self.tried_fresh) = (false, true, true);
+        (self.needs_new_answer, self.away, self.tried_fresh) = (false, true, true);
         !known
     }
 
@@ -68,7 +68,7 @@ impl Outage {
     /// The host accepted a connection. An instance that was down in another way gets the time to answer on it.
     pub(super) fn note_accepted(&mut self, now: Time, is_down: bool, policy: &Policy) {
         if is_down && (!self.accepted || self.refused.is_some()) {
-            self.not_before = self.not_before.max(now + policy.corroboration_timeout);
+            self.down_not_before = self.down_not_before.max(now + policy.corroboration_timeout);
         }
         (self.accepted, self.refused) = (true, None);
         if std::mem::take(&mut self.unreached) {
@@ -84,7 +84,7 @@ impl Outage {
     /// A probe was sent on a new connection. The first one gets some time, however late this node sends it.
     pub(super) fn note_probe(&mut self, now: Time, policy: &Policy) {
         if !std::mem::replace(&mut self.tried_fresh, true) {
-            self.not_before = self.not_before.max(now + policy.max_down_time / 4);
+            self.down_not_before = self.down_not_before.max(now + policy.max_down_time / 4);
         }
     }
 
@@ -95,19 +95,19 @@ impl Outage {
 
     /// The instance had the time to answer and did not, which proves as much as another refusal.
     pub(super) fn note_proven(&mut self) {
-        self.unproven = false;
+        self.needs_new_answer = false;
     }
 
     /// This node has stalled for that long. Returns whether the instance has to be probed again: not if it was down and refused
     /// a connection a moment ago.
-    pub(super) fn discard(
+    pub(super) fn exclude_stall(
         &mut self,
         (now, stalled): (Time, Duration),
         was_down: bool,
         refused_at: Option<Time>,
         policy: &Policy,
     ) -> bool {
-        self.not_before = now + policy.corroboration_timeout;
+        self.down_not_before = now + policy.corroboration_timeout;
         let is_recent = refused_at.is_some_and(|at| now.since(at) <= policy.dead_interval);
         if was_down && self.refused.is_some() && is_recent {
             return false;
@@ -117,7 +117,7 @@ impl Outage {
             self.since = (self.since + stalled).min(now);
             self.refused = self.refused.map(|at| (at + stalled).min(now));
         }
-        self.unproven = true;
+        self.needs_new_answer = true;
         true
     }
 
@@ -127,8 +127,8 @@ impl Outage {
             true => policy.max_down_time / 10,
             false => policy.max_down_time,
         };
-        let silent = self.tried_fresh.then_some((self.since + lasts).max(self.not_before));
-        match self.refused.filter(|_| !self.unproven) {
+        let silent = self.tried_fresh.then_some((self.since + lasts).max(self.down_not_before));
+        match self.refused.filter(|_| !self.needs_new_answer) {
             Some(since) => {
                 let refused = since + policy.crash_down_time;
                 Some(silent.map_or(refused, |silent| silent.min(refused)))
@@ -172,7 +172,7 @@ impl Watch {
     /// Whether the instance was down before this node stalled, and has since neither refused a connection nor had time to
     /// answer. No decision may rely on its state until then.
     pub fn needs_new_answer(&self) -> bool {
-        self.state == State::Down && self.trouble.is_some_and(|trouble| trouble.unproven)
+        self.state == State::Down && self.trouble.is_some_and(|trouble| trouble.needs_new_answer)
     }
 
     /// The same as [`Self::needs_new_answer`].

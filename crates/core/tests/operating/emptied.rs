@@ -68,6 +68,19 @@ fn the_most_advanced_replica_replaces_a_master_that_restarted_empty_before_it_is
     assert_eq!(desk.view().diagnosis.name, "Healthy");
 }
 
+/// Its replicas try to connect once a second, and copy what it has loaded.
+#[test]
+fn a_master_that_loads_too_little_is_replaced_right_after_it_has_loaded() {
+    for loads_ms in [100, 400, 700] {
+        let mut desk = restarted(0, |desk| desk.server(1).mood = Mood::Loads);
+        desk.pass(loads_ms);
+        assert_eq!(desk.master(), 1);
+        desk.server(1).mood = Mood::Serves;
+        desk.pass(30);
+        assert_ne!(desk.master(), 1, "after {loads_ms} ms");
+    }
+}
+
 #[test]
 fn a_master_that_restarted_with_its_data_goes_on() {
     // The master loads an append-only file: it has the same keys and a new history that starts at

@@ -51,3 +51,18 @@ fn a_new_configuration_applies_at_once_but_run_time_settings_override_it() {
     configure(&mut desk, 2);
     assert!(hangs_for(&mut desk) >= 9_000);
 }
+
+#[test]
+fn a_shorter_check_interval_does_not_wait_for_the_end_of_the_old_one() {
+    let mut desk = Desk::new();
+    let configure = |desk: &mut Desk, check_interval| {
+        let default = Policy { check_interval, ..desk.policy.clone() };
+        desk.handle(Event::Configured(Box::new(Policies { default, ..Policies::default() })));
+    };
+    configure(&mut desk, Duration::from_mins(10));
+    desk.pass(5_000);
+    configure(&mut desk, Duration::from_millis(100));
+    desk.hang(1);
+    desk.pass(2_000);
+    assert_ne!(desk.master(), 1);
+}
