@@ -142,3 +142,23 @@ fn a_master_with_an_unknown_history_is_suggested_instead_of_its_replica() {
         assert!(why.contains(&format!("promote {} with", addr(master))), "{why}");
     }
 }
+
+/// There is no candidate at first. Then the replica with less data happens to be probed before the other.
+#[test]
+fn a_replica_that_was_seen_copying_long_ago_is_asked_again_before_one_with_less_data_is_promoted() {
+    for pause_ms in (100..3_000).step_by(200) {
+        let mut desk = Desk::new();
+        (desk.server(1).offset, desk.server(2).offset) = (101, 101);
+        desk.pass(3_000);
+        for port in [2, 3] {
+            (desk.server(port).broken, desk.server(port).is_copying) = (true, true);
+        }
+        desk.kill(1);
+        desk.pass(pause_ms);
+        assert_eq!(desk.master(), 1);
+        (desk.server(2).is_copying, desk.server(3).is_copying) = (false, false);
+        desk.handle(Event::Ended { addr: addr(3) });
+        desk.pass(3_000);
+        assert_eq!(desk.master(), 2, "after {pause_ms} ms");
+    }
+}

@@ -50,9 +50,9 @@ fn recheck_loading(plan: &mut Plan<'_>) -> bool {
 /// Whether an instance was copying its master's data when it was read, and may have finished. Until when its next answer is
 /// awaited.
 ///
-/// This matters for an instance with more data than the candidate that was not asked since the master was found dead: a copy
-/// ends with its master, and leaves the data from before. It also matters for one that was read before the quorum agreed,
-/// because data that a hung master had sent still arrives.
+/// This matters for an instance with more data than the candidate that was not asked since the master was found dead, or not
+/// recently: a copy ends with its master, and leaves the data from before. It also matters for one that was read before the quorum
+/// agreed, because data that a hung master had sent still arrives.
 fn recheck_copies(plan: &mut Plan<'_>, election: &Election) -> Option<Time> {
     let see = plan.see;
     let chosen =
@@ -64,8 +64,11 @@ fn recheck_copies(plan: &mut Plan<'_>, election: &Election) -> Option<Time> {
     for (addr, watch) in see.watches.iter() {
         let Some(facts) = watch.current().filter(|facts| facts.is_syncing()) else { continue };
         let asked_at = facts.asked_at;
-        let (since, until) = if Some(facts.offset) > chosen.offset && asked_at <= found_dead {
-            (found_dead + LATER, found_dead + timeout)
+        let is_outdated = asked_at <= found_dead || watch.last_reply() < Some(see.now - timeout);
+        let (since, until) = if Some(facts.offset) > chosen.offset && is_outdated {
+            // Its time to answer begins with the question. There may have been no candidate, and so no question, until now.
+            let waits_since = watch.waits_since().unwrap_or(see.now).max(found_dead);
+            (asked_at.max(found_dead) + LATER, waits_since + timeout)
         } else if see.now >= asked_at + timeout / 4 {
             (asked_at + timeout / 4, asked_at + timeout * 2)
         } else {
