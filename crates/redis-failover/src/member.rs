@@ -12,6 +12,7 @@ use failover_core::node::NodeId;
 use futures_util::future::join_all;
 use tokio::net::{TcpListener, lookup_host};
 use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep};
 
 use crate::broker::external::{self, EtcdPlace, ExternalBroker, OwnNode, StorePlace, ZkPlace};
 use crate::broker::raft::{RaftBroker, RaftSettings, random};
@@ -31,6 +32,9 @@ use crate::watched_files::FileFault;
 
 /// The host to listen on if none is configured.
 const LOOPBACK: &str = "127.0.0.1";
+/// How long the start waits for a name of the store, and how often it asks. Containers get their names when they start.
+const STORE_NAME_TIMEOUT: Duration = Duration::from_secs(10);
+const STORE_NAME_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The parts of a member that the loop needs.
 pub(crate) struct MemberParts {
@@ -159,7 +163,7 @@ impl NodeIdentity {
         }
         let host = match (http, &config.addr) {
             (Some(http), _) => Some(http.host().to_owned()),
-            (None, Some(_)) => host_towards_store(config, resolver).await,
+            (None, Some(_)) => host_towards_store(config, resolver).await?,
             (None, None) => None,
         };
         let host = host.as_deref().unwrap_or(LOOPBACK);
@@ -214,14 +218,36 @@ fn http_addr(config: &Config, bound: Option<SocketAddr>, node: Option<&Addr>) ->
 }
 
 /// The address of this host from which it reaches etcd or ZooKeeper, if they run on another one.
-async fn host_towards_store(config: &Config, resolver: &Resolver) -> Option<String> {
+///
+/// # Errors
+/// If none of their names gets an address in time. Loopback would then be a guess, which the other nodes cannot reach.
+async fn host_towards_store(
+    config: &Config,
+    resolver: &Resolver,
+) -> Result<Option<String>, StartError> {
     let is_zk = config.broker == BrokerKind::Zk;
     let servers = if is_zk { config.zk.servers() } else { config.etcd.servers() };
-    let source = async |server: &String| {
-        let to = *resolver.resolve(&server.parse().ok()?).await.ok()?.first()?;
-        own_ip_towards(to).filter(|ip| !ip.is_loopback())
-    };
-    join_all(servers.iter().map(source)).await.into_iter().flatten().next().map(|ip| ip.to_string())
+    let servers: Vec<Addr> = servers.iter().filter_map(|server| server.parse().ok()).collect();
+    let deadline = Instant::now() + STORE_NAME_TIMEOUT;
+    loop {
+        let found = join_all(servers.iter().map(|server| resolver.resolve(server))).await;
+        match &found[..] {
+            [Err(why), others @ ..] if others.iter().all(Result::is_err) => {
+                if Instant::now() >= deadline {
+                    return Err(StartError::Store(format!(
+                        "this node cannot find its own address, because it does not know that of its store ({why}): \
+                         check that name, or set node_addr"
+                    )));
+                }
+                sleep(STORE_NAME_INTERVAL).await;
+            }
+            _ => {
+                let stores = found.iter().flatten().filter_map(|sockets| sockets.first().copied());
+                let own = stores.filter_map(own_ip_towards).find(|ip| !ip.is_loopback());
+                return Ok(own.map(|ip| ip.to_string()));
+            }
+        }
+    }
 }
 
 /// The address for Sentinel clients. If `sentinel_addr` is all interfaces, it has the host of the node's own address.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read as _;
+use std::net::IpAddr;
 use std::path::Path;
 
 use secrecy::ExposeSecret as _;
@@ -40,13 +41,17 @@ impl Config {
     /// With a store, a node without `node_addr` is named by its HTTP address, and each name stays a member.
     fn name_warning(&self) -> Option<String> {
         let has_store = matches!(self.broker, BrokerKind::Zk | BrokerKind::Etcd);
-        let addr = self.addr.as_ref().filter(|addr| addr.port() == 0 && addr.host().is_some())?;
-        (has_store && self.raft.addr.is_none()).then(|| {
-            format!(
-                "addr is {addr}, so this node joins under a new name at each start, and the old names count as dead members: \
-                 set node_addr"
-            )
-        })
+        let addr = self.addr.as_ref().filter(|_| has_store && self.raft.addr.is_none())?;
+        let host = addr.host()?;
+        let is_resolved = !addr.is_tls() && host != "localhost" && host.parse::<IpAddr>().is_err();
+        let when = match addr.port() {
+            0 => "at each start".to_owned(),
+            _ if is_resolved => format!("whenever {host} gets another IP address"),
+            _ => return None,
+        };
+        Some(format!(
+            "addr is {addr}, so this node joins under a new name {when}, and the old names count as dead members: set node_addr"
+        ))
     }
 
     fn script_warnings(&self) -> impl Iterator<Item = String> {

@@ -32,6 +32,13 @@ impl LastAnswers {
         self.of(addr).resolve(addr).await
     }
 
+    /// How many addresses a name has; 0 if that is not known after a moment.
+    pub(crate) async fn count(&self, addr: &str) -> usize {
+        let last = self.of(addr);
+        let _ = timeout(LOOKUP_PATIENCE, last.resolve(addr)).await;
+        last.get().len()
+    }
+
     /// What to give a library that resolves names itself: `addr`, or its last addresses if the name server is slow or fails.
     #[cfg(not(redis_failover_no_zookeeper))]
     pub(crate) async fn usable(&self, addr: &str) -> Vec<String> {

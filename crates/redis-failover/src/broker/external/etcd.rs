@@ -23,6 +23,7 @@ use self::http::{EtcdClient, RequestError};
 use self::refusal::Remedy;
 pub(super) use self::watch::EtcdWatch;
 use super::OwnNode;
+use super::dial::StoreServer;
 use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Candidacy, Expect, Item, NotWritten, Op};
 use crate::config::EtcdConfig;
@@ -208,12 +209,13 @@ struct TransactionPart {
 
 impl EtcdSession {
     pub(super) async fn open(place: &EtcdPlace) -> Result<(Self, EtcdWatch), String> {
+        let servers = &StoreServer::all(&place.servers, &place.names).await;
         // A server may hang, or may have lost the others. A request to it would wait for a long time.
         let attempt = |first: usize| async move {
             sleep(HEAD_START * u32::try_from(first).unwrap_or(u32::MAX)).await;
             let session = Self {
                 http: Arc::new(
-                    EtcdClient::new(&place.servers, first, place.login.clone())
+                    EtcdClient::new(servers, first, place.login.clone())
                         .connecting_with(place.names.clone(), place.tls.clone()),
                 ),
                 keys: Keys { prefix: place.prefix.clone() },
@@ -224,7 +226,7 @@ impl EtcdSession {
             session.leader_now().await?;
             Ok::<_, String>(session)
         };
-        let attempts = (0..place.servers.len().max(1)).map(|first| Box::pin(attempt(first)));
+        let attempts = (0..servers.len().max(1)).map(|first| Box::pin(attempt(first)));
         let (session, _) = select_ok(attempts).await?;
         let watch = EtcdWatch::new(Arc::clone(&session.http), session.keys.clone());
         Ok((session, watch))

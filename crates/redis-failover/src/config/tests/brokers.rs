@@ -90,6 +90,14 @@ fn a_name_that_changes_at_each_start_is_warned_of() {
 }
 
 #[test]
+fn a_node_that_is_named_after_the_ip_address_of_a_host_name_is_warned_of() {
+    for (addr, is_warned) in [("node-a:1", true), ("10.0.0.1:1", false), (":1", false)] {
+        let warnings = flags(&[&format!("-addr={addr}"), "-etcd_addr=etcd"]).warnings().concat();
+        assert_eq!(warnings.contains("gets another IP address"), is_warned, "{addr}");
+    }
+}
+
+#[test]
 fn an_invalid_port_is_warned_of() {
     let invalid =
         |what: &str| [format!("{what} has an invalid port: write a number from 1 to 65535")];

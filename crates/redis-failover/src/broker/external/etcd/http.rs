@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
-use super::super::dial;
+use super::super::dial::{self, StoreServer};
 use super::refusal::{EtcdRefusal, Remedy};
 use crate::mutex::lock;
 use crate::resolve::LastAnswers;
@@ -73,7 +73,7 @@ impl fmt::Display for RequestError {
 
 /// The servers, and the open connections to the one that answered last.
 pub(super) struct EtcdClient {
-    servers: Vec<String>,
+    servers: Vec<StoreServer>,
     current: AtomicUsize,
     login: Option<(String, SecretString)>,
     /// From the last login.
@@ -97,7 +97,7 @@ struct Authenticated {
 impl EtcdClient {
     /// The server `first` is asked before the others.
     pub(super) fn new(
-        servers: &[String],
+        servers: &[StoreServer],
         first: usize,
         login: Option<(String, SecretString)>,
     ) -> Self {
@@ -381,7 +381,7 @@ impl EtcdClient {
         token: &LoginToken,
     ) -> Request<Full<Bytes>> {
         let mut request = Request::post(path)
-            .header(HOST, &self.servers[server])
+            .header(HOST, &self.servers[server].addr)
             .header(CONTENT_TYPE, "application/json")
             // Without this header, etcd uses the name in its own certificate as the user of a request that has no login.
             .header(ACCEPT, "application/json")

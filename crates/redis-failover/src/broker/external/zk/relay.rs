@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
-use super::super::dial;
+use super::super::dial::{self, StoreServer};
 use crate::mutex::lock;
 use crate::resolve::LastAnswers;
 use crate::tls::{Outgoing, OutgoingStream};
@@ -57,13 +57,14 @@ impl TlsRelay {
     ) -> Result<Self, String> {
         let (mut addrs, mut accept) = (Vec::new(), JoinSet::new());
         let state = Arc::<Mutex<RelayState>>::default();
-        let way = |server: &String| RelayRoute {
-            server: server.clone(),
+        let way = |server| RelayRoute {
+            server,
             names: names.clone(),
             tls: tls.clone(),
             state: Arc::clone(&state),
         };
-        let ways: Vec<RelayRoute> = servers.iter().map(way).collect();
+        let ways: Vec<RelayRoute> =
+            StoreServer::all(servers, names).await.into_iter().map(way).collect();
         let (first, _) = select_ok(ways.iter().map(|way| Box::pin(way.connect()))).await?;
         lock(&state).ready = Some((first, Instant::now()));
         for way in ways {
@@ -92,7 +93,7 @@ impl TlsRelay {
 /// The connection settings for one server.
 #[derive(Clone)]
 struct RelayRoute {
-    server: String,
+    server: StoreServer,
     names: LastAnswers,
     tls: Outgoing,
     state: Arc<Mutex<RelayState>>,

@@ -41,6 +41,10 @@ async fn server(answer: fn(path: &str, login: &str) -> (u16, &'static str)) -> S
     addr
 }
 
+async fn client(addrs: &[String], login: Option<(String, SecretString)>) -> EtcdClient {
+    EtcdClient::new(&StoreServer::all(addrs, &LastAnswers::default()).await, 0, login)
+}
+
 #[tokio::test]
 async fn a_server_that_cannot_serve_is_left_for_another_one() {
     let cut_off = server(|_, _| {
@@ -50,7 +54,7 @@ async fn a_server_that_cannot_serve_is_left_for_another_one() {
         (503, r#"{"message":"etcdserver: rpc not supported for learner","code":14}"#)
     });
     let whole = server(|_, _| (200, r#"{"result":{"TTL":"2"}}"#));
-    let http = EtcdClient::new(&[cut_off.await, learner.await, whole.await], 0, None);
+    let http = client(&[cut_off.await, learner.await, whole.await], None).await;
     for _ in 0..2 {
         let answer: Value = http.call("/v3/lease/keepalive", &json!({})).await.expect("an answer");
         assert_eq!(answer["result"]["TTL"], "2");
@@ -66,7 +70,7 @@ async fn an_expired_login_is_renewed_once() {
         (_, "new") => (200, r#"{"count":"1"}"#),
         _ => (400, OLD_LOGIN),
     });
-    let http = EtcdClient::new(&[renewed.await], 0, login.clone());
+    let http = client(&[renewed.await], login.clone()).await;
     *lock(&http.token) = Some(Some(Arc::new(SecretString::from("old"))));
     let answer: Value = http.call("/v3/kv/range", &json!({})).await.expect("an answer");
     assert_eq!(answer["count"], "1");
@@ -75,7 +79,7 @@ async fn an_expired_login_is_renewed_once() {
         "/v3/auth/authenticate" => (200, r#"{"token":"new"}"#),
         _ => (400, OLD_LOGIN),
     });
-    let http = EtcdClient::new(&[never.await], 0, login);
+    let http = client(&[never.await], login).await;
     let end = http.call::<Value>("/v3/kv/range", &json!({})).await;
     assert!(matches!(end, Err(RequestError::Refused(_))), "{end:?}");
 }
@@ -90,7 +94,7 @@ async fn a_login_does_no_harm_where_there_are_no_users_yet() {
         }
         _ => (200, r#"{"count":"1"}"#),
     });
-    let http = EtcdClient::new(&[open.await], 0, login);
+    let http = client(&[open.await], login).await;
     let answer: Value = http.call("/v3/kv/range", &json!({})).await.expect("an answer");
     assert_eq!(answer["count"], "1");
 }
@@ -100,7 +104,7 @@ async fn a_proxy_without_its_server_is_left_for_another_address() {
     let proxy = server(|_, _| (503, "<html>")).await;
     let whole = server(|_, _| (200, r#"{"token":"new"}"#)).await;
     for login in [None, Some(("guard".to_owned(), SecretString::from("pw")))] {
-        let http = EtcdClient::new(&[proxy.clone(), whole.clone()], 0, login);
+        let http = client(&[proxy.clone(), whole.clone()], login).await;
         let why = http.call::<Value>("/v3/kv/range", &json!({})).await.expect_err("not etcd");
         assert!(why.to_string().contains("HTTP status 503"), "{why}");
         http.call::<Value>("/v3/kv/range", &json!({})).await.expect("an answer");
