@@ -68,48 +68,50 @@ impl Dialer {
         };
         let sockets = self.resolver.resolve(to).await?;
         let mut why = format!("the name {} has no address", to.host());
-        let mut wire = None;
+        let mut warning = None;
+        // An outdated address of the name may belong to another node by now.
         for socket in sockets.into_iter().take(SOCKETS_MAX) {
-            match timeout(CONNECT_TIMEOUT, stream::connect(socket)).await {
-                Ok(Ok(connected)) => {
-                    self.resolver.prefer(to, socket);
-                    wire = Some(connected);
-                    break;
-                }
+            let mut wire = match timeout(CONNECT_TIMEOUT, stream::connect(socket)).await {
+                Ok(Ok(wire)) => wire,
                 Ok(Err(error)) => {
                     why = format!("cannot connect to the node {to}: {error}");
+                    continue;
                 }
-                Err(_) => why = Self::timed_out(to, "accepted no connection"),
+                Err(_) => {
+                    why = Self::timed_out(to, "accepted no connection");
+                    continue;
+                }
+            };
+            let shaken = handshake::open(&mut wire, lane, &self.me, to, secret.as_ref());
+            match timeout(CONNECT_TIMEOUT, shaken).await {
+                Ok(Ok(seals)) => {
+                    self.resolver.prefer(to, socket);
+                    if secret.is_some() && seals.outgoing.is_unencrypted() {
+                        self.warn_unencrypted(to);
+                    }
+                    return Ok((wire, seals));
+                }
+                Ok(Err(failed)) => {
+                    why = format!("the node {to} {}", failed.why);
+                    warning = warning.or(failed.needs_operator.then(|| why.clone()));
+                }
+                Err(_) => why = Self::timed_out(to, "did not finish the handshake"),
             }
         }
-        let Some(mut wire) = wire else {
-            self.resolver.mark_stale(to);
-            return Err(why);
-        };
-        let shaken = handshake::open(&mut wire, lane, &self.me, to, secret.as_ref());
-        let why = match timeout(CONNECT_TIMEOUT, shaken).await {
-            Ok(Ok(seals)) => {
-                if secret.is_some() && seals.outgoing.is_unencrypted() {
-                    let why = format!(
-                        "the node {to} runs an earlier release, which cannot encrypt: others on the network can read \
-                         what this node sends to it"
-                    );
-                    self.unencrypted_warnings.warn(to.clone(), &why);
-                }
-                return Ok((wire, seals));
-            }
-            Ok(Err(failed)) => {
-                let why = format!("the node {to} {}", failed.why);
-                if failed.needs_operator {
-                    self.warnings.warn(to.clone(), &why);
-                }
-                why
-            }
-            Err(_) => Self::timed_out(to, "did not finish the handshake"),
-        };
+        if let Some(warning) = &warning {
+            self.warnings.warn(to.clone(), warning);
+        }
         // The name may now resolve to another address.
         self.resolver.mark_stale(to);
-        Err(why)
+        Err(warning.unwrap_or(why))
+    }
+
+    fn warn_unencrypted(&self, to: &Addr) {
+        let why = format!(
+            "the node {to} runs an earlier release, which cannot encrypt: others on the network can read what this node sends \
+             to it"
+        );
+        self.unencrypted_warnings.warn(to.clone(), &why);
     }
 
     fn timed_out(to: &Addr, what: &str) -> String {

@@ -3,14 +3,21 @@
 use crate::common;
 
 use std::net::TcpStream;
+use std::process::Stdio;
+use std::thread;
+use std::time::Duration;
 
 use serde_json::Value;
 
+use common::child::Owned;
 use common::daemon::Launch;
 use common::netns::Host;
 use common::store::on_each_external;
 use common::wire::Wire;
-use common::{Cluster, Daemon, Group, Network, Options, PATIENCE, ServerKind, Store, wait_until};
+use common::{
+    Cluster, Daemon, Group, Network, Options, PATIENCE, ServerKind, Store, temporary_dir,
+    wait_until,
+};
 
 /// The members that one node reaches and whose HTTP address it knows.
 fn reached(cluster: &Cluster, node: usize) -> Vec<Value> {
@@ -87,6 +94,83 @@ fn all_interfaces_include_ipv4_where_the_system_keeps_ipv6_apart() {
     assert!(host.command("sh").args(["-c", script]).status().expect("sh runs").success());
     let _node = start_on(host, &["-addr=:11000"]);
     TcpStream::connect((host.ip(), 11000)).expect("it listens on IPv4");
+}
+
+/// As with a headless service of Kubernetes, whose name may appear after the node has started.
+#[test]
+fn one_late_name_stands_for_an_etcd_whose_servers_hang_in_turn() {
+    let Some(network) = Network::start(4) else { return };
+    let (hosts, own, dir) = (&network.hosts()[..3], network.host(3), temporary_dir());
+    let member = |host: &Host| format!("{0}=http://{0}:2380", host.ip());
+    let members = hosts.iter().map(member).collect::<Vec<_>>().join(",");
+    let start_etcd = |host: &Host| {
+        let (ip, mut etcd) = (host.ip(), host.command("etcd"));
+        etcd.args(["--name", &ip, "--initial-cluster", &members]).current_dir(dir.path());
+        for flag in ["listen-client", "advertise-client"] {
+            etcd.arg(format!("--{flag}-urls=http://{ip}:2379"));
+        }
+        for flag in ["listen-peer", "initial-advertise-peer"] {
+            etcd.arg(format!("--{flag}-urls=http://{ip}:2380"));
+        }
+        etcd.stderr(Stdio::null());
+        Owned::start(etcd).expect("etcd is installed")
+    };
+    let mut servers: Vec<Owned> = hosts.iter().map(start_etcd).collect();
+
+    own.give_names(&[]);
+    let node = thread::scope(|scope| {
+        let node = scope.spawn(|| start_on(own, &["-addr=:11000", "-etcd_addr=etcd:2379"]));
+        wait_until("it has started", PATIENCE, || TcpStream::connect((own.ip(), 11000)).ok());
+        let ips: Vec<String> = hosts.iter().map(Host::ip).collect();
+        own.give_name("etcd", &ips.iter().map(String::as_str).collect::<Vec<_>>());
+        node.join().expect("it starts")
+    });
+    let mut groups = 1..;
+    let mut commit = || {
+        let add = format!("/master?masters=127.0.0.1:{}", groups.next().expect("a number"));
+        let is_done = || (node.post(&add, "").status == 200).then_some(());
+        wait_until("a change is committed", PATIENCE, is_done);
+    };
+    commit();
+    let addr = node.get("/v1/cluster").json["members"][0]["addr"].to_string();
+    assert!(addr.contains(&own.ip()), "{addr}");
+    for server in &mut servers {
+        server.stop();
+        commit();
+        server.cont();
+    }
+}
+
+#[test]
+fn a_raft_node_that_only_calls_out_is_not_shown_as_reachable() {
+    let Some(network) = Network::start(4) else { return };
+    let (hosts, dir) = (network.hosts(), temporary_dir());
+    let ips: Vec<String> = hosts.iter().map(Host::ip).collect();
+    let names = |last: usize| [("n0", &*ips[0]), ("n1", &*ips[1]), ("n2", &*ips[last])];
+    let start = |node: usize| {
+        hosts[node].give_names(&names(2));
+        let addr = format!("-raft_addr=n{node}:12000");
+        let data = format!("-raft_data_dir={}/{node}", dir.path().display());
+        let cluster = "-raft_cluster=n0:12000,n1:12000,n2:12000";
+        start_on(&hosts[node], &["-addr=:11000", &addr, &data, cluster, "-cluster_open=true"])
+    };
+    let is_reached = |from: &Daemon, node: usize| {
+        from.get("/v1/cluster").json["members"][node]["reachable"] == true
+    };
+    let [first, second, mut last] = [0, 1, 2].map(start);
+    wait_until("all are members", PATIENCE, || (last.get("/v1/ready").status == 200).then_some(()));
+    last.kill9();
+    hosts[..2].iter().for_each(|host| host.give_names(&names(3)));
+    let is_missed = || !is_reached(&first, 2) && !is_reached(&second, 2);
+    wait_until("it is missed", PATIENCE, || is_missed().then_some(()));
+
+    let last = start(2);
+    wait_until("it reaches the others", PATIENCE, || is_reached(&last, 0).then_some(()));
+    // It asks for votes several times a second.
+    for _ in 0..20 {
+        assert!(is_missed());
+        thread::sleep(Duration::from_millis(50));
+    }
 }
 
 fn start_on(host: &Host, args: &[&str]) -> Daemon {

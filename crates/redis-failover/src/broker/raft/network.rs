@@ -144,7 +144,10 @@ impl Network {
                 self.own
             ));
         }
-        self.contacts.record_contact(from, self.clock.now());
+        // A member that can call out but cannot be called asks this again and again.
+        if !matches!(rpc, Rpc::PreVote) {
+            self.contacts.record_contact(from, self.clock.now());
+        }
         match self.serve(raft, from, leads, rpc).await {
             Ok(reply) => reply,
             Err(why) => RaftReply::Refused(why),

@@ -208,3 +208,14 @@ async fn a_name_that_leads_back_to_the_caller_is_not_another_node() {
         assert_eq!(node.heard(), 0);
     }
 }
+
+#[tokio::test]
+async fn an_address_that_another_node_has_taken_is_passed_over() {
+    let (other, node) = (PeerNode::start(None).await, PeerNode::start(None).await);
+    let resolver = Resolver::new();
+    resolver.set_answer(&node.addr, vec![other.socket(), node.socket()]);
+    let me = "127.0.0.1:1".parse().expect("an address");
+    let peers = Peers::new(me, None, resolver, Clock::start());
+    assert_eq!(say(&peers, &node.addr, "hello").await, echo("hello"));
+    assert_eq!((other.heard(), node.heard()), (0, 1));
+}
