@@ -154,4 +154,4 @@ clean:
 	$(CARGO) clean
 
 deps:
-	bash scripts/install-deps.sh redis valkey ledisdb iproute2 etcd zookeeper redis-py haproxy prometheus
+	bash scripts/install-deps.sh redis valkey ledisdb iproute2 etcd zookeeper redis-py haproxy prometheus openssl

@@ -6,7 +6,7 @@ use std::fmt;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
@@ -25,6 +25,8 @@ const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How often files with secrets are read without a caller.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// The same for the files of callers that cannot wait. Each of many groups may have its own.
+const RECENT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A mistake in a setting or its file.
 #[derive(Debug)]
@@ -86,6 +88,8 @@ struct SharedFiles<S: Source> {
     last: Mutex<LastRead<S::Made>>,
     /// Whether the files are being read. It changes only while `last` is locked.
     is_reading: watch::Sender<bool>,
+    /// Starts the task that reads them without a caller.
+    watcher: Once,
 }
 
 struct LastRead<T> {
@@ -123,15 +127,21 @@ impl<S: Source> WatchedFiles<S> {
                 Self::with(source, S::Made::default(), [0; 32], Some(message))
             }
         };
-        if let Ok(runtime) = Handle::try_current() {
-            runtime.spawn(Self::watch(Arc::downgrade(&this.0)));
-        }
+        this.start_watching(WATCH_INTERVAL);
         this
     }
 
-    async fn watch(files: Weak<SharedFiles<S>>) {
+    fn start_watching(&self, interval: Duration) {
+        if let Ok(runtime) = Handle::try_current() {
+            self.0.watcher.call_once(|| {
+                runtime.spawn(Self::watch(Arc::downgrade(&self.0), interval));
+            });
+        }
+    }
+
+    async fn watch(files: Weak<SharedFiles<S>>, interval: Duration) {
         loop {
-            sleep(WATCH_INTERVAL).await;
+            sleep(interval).await;
             let Some(files) = files.upgrade() else { return };
             Self(files).read_if_due();
         }
@@ -144,6 +154,7 @@ impl<S: Source> WatchedFiles<S> {
             source,
             last: Mutex::new(last),
             is_reading: watch::Sender::new(false),
+            watcher: Once::new(),
         }))
     }
 
@@ -160,9 +171,9 @@ impl<S: Source> WatchedFiles<S> {
         Arc::clone(&self.last().made)
     }
 
-    /// The value of the last completed read, which may be old, for callers that cannot wait. Starts a read if one is
-    /// due.
+    /// The value of the last completed read, for callers that cannot wait. From the first call on, the files are read regularly.
     pub(crate) fn recent(&self) -> Arc<S::Made> {
+        self.start_watching(RECENT_INTERVAL);
         self.read_if_due();
         Arc::clone(&self.last().made)
     }
@@ -261,20 +272,35 @@ mod tests {
         *first
     }
 
+    async fn wait_without_a_call(kept: &WatchedFiles<Number>, number: u32) {
+        let noticed = async {
+            while *kept.last().made != number {
+                sleep(READ_INTERVAL).await;
+            }
+        };
+        timeout_at(Instant::now() + WATCH_INTERVAL * 30, noticed).await.expect("it is read");
+    }
+
     #[tokio::test]
     async fn the_last_good_version_is_read_without_a_caller() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         fs::write(&file, "1").expect("it is ours");
         let kept = WatchedFiles::new_or_default(Number(file.path().to_owned()));
         fs::write(&file, "2").expect("it is ours");
-        let noticed = async {
-            while *kept.last().made != 2 {
-                sleep(READ_INTERVAL).await;
-            }
-        };
-        timeout_at(Instant::now() + WATCH_INTERVAL * 30, noticed).await.expect("it is read");
+        wait_without_a_call(&kept, 2).await;
         fs::write(&file, "broken").expect("it is ours");
         assert_eq!(seen(&kept).await, 2);
+    }
+
+    #[tokio::test]
+    async fn a_rare_caller_that_cannot_wait_gets_the_new_version() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        fs::write(&file, "1").expect("it is ours");
+        let kept = WatchedFiles::new(Number(file.path().to_owned())).expect("a number");
+        assert_eq!(*kept.recent(), 1);
+        assert_eq!(seen(&kept).await, 1, "no read is in progress");
+        fs::write(&file, "2").expect("it is ours");
+        wait_without_a_call(&kept, 2).await;
     }
 
     #[tokio::test]

@@ -1,8 +1,8 @@
 //! Reads certificates and keys from PEM files.
 
-use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{CertificateError, Error, RootCertStore};
 
 use crate::text_file;
 use crate::watched_files::{Content, FileFault};
@@ -43,8 +43,29 @@ pub(super) fn incomplete_pair(given: &'static str, missing: &'static str) -> Fil
     FileFault::new(given, format!("{given} needs {missing}, too"))
 }
 
-/// A certificate and a key that are not a pair.
-pub(super) fn mismatch(cert: &Content, key: &Content, error: &rustls::Error) -> FileFault {
-    let (cert, path) = (cert.path.display(), key.path.display());
-    FileFault::new(key.key, format!("{cert} and {path} do not match: {error}"))
+/// Why a certificate and its key are refused.
+pub(super) fn unusable_pair(cert: &Content, key: &Content, error: &Error) -> FileFault {
+    if let Error::InvalidCertificate(why) = error {
+        cert.fault(format_args!("has a certificate that {}", flaw(why)))
+    } else if let Error::InconsistentKeys(_) = error {
+        let (cert, path) = (cert.path.display(), key.path.display());
+        FileFault::new(key.key, format!("{cert} and {path} do not match: {error}"))
+    } else {
+        key.fault("has a key that is not supported: use RSA with 2048 to 4096 bits, Ed25519, P-256 or P-384")
+    }
+}
+
+/// Continues a sentence about a certificate that is refused. OpenSSL accepts the first two kinds, and so does Redis.
+pub(super) fn flaw(why: &CertificateError) -> String {
+    // rustls passes these causes on only by their names.
+    match why.to_string() {
+        why if why.contains("UnsupportedCertVersion") => {
+            "is X.509 version 1, which is not supported: issue it again with a subjectAltName"
+                .to_owned()
+        }
+        why if why.contains("CaUsedAsEndEntity") => {
+            "is that of an authority: issue it again with basicConstraints=CA:FALSE".to_owned()
+        }
+        why => format!("cannot be trusted: {why}"),
+    }
 }

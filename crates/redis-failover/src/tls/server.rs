@@ -154,7 +154,7 @@ impl Source for Files {
             builder
                 .with_single_cert(chain.clone(), private.clone_key())
                 .map(Arc::new)
-                .map_err(|error| pem::mismatch(cert, key, &error))
+                .map_err(|error| pem::unusable_pair(cert, key, &error))
         };
         Ok(Configs { strict: config(false)?, lenient: config(true)? })
     }

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use failover_core::time::Time;
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore,
@@ -18,6 +18,9 @@ use crate::watched_files::{Content, FileFault, Source};
 
 /// Stands for any name of a server.
 pub(super) const ANY_NAME: &str = "*";
+
+const IF_NOTHING_IN_COMMON: &str =
+    "check its TLS versions and ciphers, and that its key is RSA, Ed25519, P-256 or P-384";
 
 /// The files of one kind of connection.
 #[derive(Clone, Debug)]
@@ -117,14 +120,17 @@ impl Source for Trust {
             }
             false => builder.with_webpki_verifier(verifier),
         };
-        match (file(words.cert_file), file(words.key_file)) {
-            (None, None) => Ok(builder.with_no_client_auth()),
+        let mut config = match (file(words.cert_file), file(words.key_file)) {
+            (None, None) => builder.with_no_client_auth(),
             (Some(cert), Some(key)) => builder
                 .with_client_auth_cert(pem::certificates(cert)?, pem::key(key)?)
-                .map_err(|error| pem::mismatch(cert, key, &error)),
-            (Some(cert), None) => Err(pem::incomplete_pair(cert.key, words.key_file)),
-            (None, Some(key)) => Err(pem::incomplete_pair(key.key, words.cert_file)),
-        }
+                .map_err(|error| pem::unusable_pair(cert, key, &error))?,
+            (Some(cert), None) => return Err(pem::incomplete_pair(cert.key, words.key_file)),
+            (None, Some(key)) => return Err(pem::incomplete_pair(key.key, words.cert_file)),
+        };
+        // With `tls-session-caching no`, Redis issues tickets and then ends each handshake that uses one.
+        config.resumption = Resumption::disabled();
+        Ok(config)
     }
 }
 
@@ -152,7 +158,7 @@ impl SettingNames {
                 let end = Time::from_millis(not_after.as_secs().saturating_mul(1000));
                 format!("its certificate expired at {end}: renew it")
             }
-            Error::InvalidCertificate(why) => format!("its certificate cannot be trusted: {why}"),
+            Error::InvalidCertificate(why) => format!("its certificate {}", pem::flaw(why)),
             Error::AlertReceived(AlertDescription::CertificateRequired) => self.if_anonymous(),
             // Servers written in Go use this alert.
             Error::AlertReceived(AlertDescription::BadCertificate) if is_anonymous => {
@@ -161,9 +167,12 @@ impl SettingNames {
             // Some releases of Java use this alert, which also means that no cipher is common to both sides.
             Error::AlertReceived(AlertDescription::HandshakeFailure) if is_anonymous => format!(
                 "it ended the TLS handshake (HandshakeFailure): if it requires a client \
-                 certificate, set {} and {}; otherwise check its TLS versions and ciphers",
+                 certificate, set {} and {}; otherwise {IF_NOTHING_IN_COMMON}",
                 self.cert_file, self.key_file
             ),
+            Error::AlertReceived(AlertDescription::HandshakeFailure) => {
+                format!("it ended the TLS handshake (HandshakeFailure): {IF_NOTHING_IN_COMMON}")
+            }
             Error::AlertReceived(
                 alert @ (AlertDescription::BadCertificate
                 | AlertDescription::CertificateExpired

@@ -26,7 +26,7 @@ use crate::common::{Daemon, PATIENCE, ServerKind, temporary_dir, wait_until};
 
 const GROUP: &str = "shop";
 
-/// A server that speaks only TLS, and only with clients that have a certificate.
+/// A server that speaks only TLS, and only with clients that have a certificate. It refuses to resume sessions.
 struct Server {
     process: Owned,
     port: Port,
@@ -39,7 +39,7 @@ impl Server {
         let (port, dir) = (Port::take(), temporary_dir());
         let mut config = format!(
             "port 0\ntls-port {}\nbind 127.0.0.1\nsave \"\"\ndir {}\nrepl-diskless-sync-delay 0\ntls-replication yes\n\
-             tls-ca-cert-file {}\ntls-cert-file {}\ntls-key-file {}\n",
+             tls-session-caching no\ntls-ca-cert-file {}\ntls-cert-file {}\ntls-key-file {}\n",
             port.number(),
             text(dir.path()),
             text(&authority.file()),
@@ -205,6 +205,15 @@ fn servers_that_speak_only_tls_are_reached_through_every_change_of_master() {
     master.process = Server::launch(master.dir.path());
     stage.wait_until_whole();
     counter.increment();
+}
+
+#[test]
+fn every_new_client_reaches_a_server_that_does_not_resume_sessions() {
+    let (authority, port) = (Authority::new(), Port::take());
+    let _stage = Stage::start(&authority, &port);
+    for count in 1..10 {
+        assert_eq!(redis::cmd("INCR").arg("a").query(&mut connect(port.number())), Ok(count));
+    }
 }
 
 #[test]

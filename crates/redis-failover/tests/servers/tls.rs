@@ -340,3 +340,37 @@ fn nodes_agree_through_a_zookeeper_that_wants_certificates() {
     group.master.kill9();
     assert_eq!(cluster.wait_for_failover(&name)["outcome"], "done");
 }
+
+/// Redis accepts all of these.
+#[test]
+fn a_certificate_or_key_that_is_not_supported_is_named_with_a_remedy() {
+    let dir = common::temporary_dir();
+    let [cert, key] = ["cert", "key"].map(|name| dir.path().join(name));
+    let openssl = |args: &str| {
+        let mut openssl = child::command("openssl");
+        let made = openssl.args(args.split(' ')).current_dir(dir.path()).output();
+        assert!(made.expect("openssl is installed").status.success(), "{args}");
+    };
+    let make = |curve: &str| {
+        openssl(&format!(
+            "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:{curve} -nodes -subj /CN=db -keyout key -out cert"
+        ));
+    };
+    make("P-521");
+    let [own_cert, own_key] = own_certificate(&cert, &key);
+    let ca = format!("-redis_ca_file={}", text(&cert));
+    let refusal = Daemon::run(&[&ca, &own_cert, &own_key], &[]).stderr;
+    assert!(refusal.contains("has a key that is not supported: use RSA"), "{refusal}");
+
+    make("P-256");
+    let port = Port::take();
+    let options = common::Options::new()
+        .set("tls-port", &port.number().to_string())
+        .set("tls-auth-clients", "no")
+        .set("tls-cert-file", text(&cert))
+        .set("tls-key-file", text(&key));
+    let _server = common::Server::start(ServerKind::Redis, &options);
+    let master = format!("127.0.0.1:{}", port.number());
+    let daemon = Daemon::start(&[&ca, "-redis_server_name=*", &format!("-masters={master}")]);
+    daemon.wait_for(&master, PATIENCE, |view| view.to_string().contains("with basicConstraints"));
+}
