@@ -356,7 +356,7 @@ impl Xcodis {
         Ok(online)
     }
 
-    /// The newest action for a group, if it has the new master.
+    /// The newest action for a group, if it has the new master and can still be acknowledged.
     async fn newest_action(
         &self,
         client: &Client,
@@ -372,9 +372,10 @@ impl Xcodis {
             // Actions for slots have another format.
             let Ok(action) = serde_json::from_slice::<ProxyAction>(&value) else { continue };
             if action.kind == tree::GROUP_CHANGED && action.target.id == id {
-                let says = action.target.has_only_master(&change.new_master);
+                let is_usable = action.target.has_only_master(&change.new_master)
+                    && !self.has_restarted(client, &action.receivers, &path).await?;
                 return Ok(
-                    says.then_some(tree::WrittenAction { path, receivers: action.receivers })
+                    is_usable.then_some(tree::WrittenAction { path, receivers: action.receivers })
                 );
             }
         }

@@ -552,6 +552,27 @@ fn a_leader_that_dies_before_the_proxies_follow_leaves_the_rest_to_the_next() {
     tree.wait_until_unlocked();
 }
 
+#[test]
+fn a_proxy_that_restarted_between_two_attempts_is_not_told_to_exit() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let tree = laid_out(Store::shared(Agree::Zk), &group);
+    let deaf = Proxy::start(&tree, "proxy_1", "online", Manner::Deaf);
+    let mut cluster: Cluster = together::guard(&group, &flags(&tree.flags("all")));
+    group.master.kill9();
+    tree.wait_for_kind(1, &group.replicas[0].addr(), "master");
+    cluster.kill9_all();
+    drop(deaf);
+    wait_until("the proxy is gone", PATIENCE, || tree.children("proxy").is_empty().then_some(()));
+    let restarted = Proxy::start(&tree, "proxy_1", "online", Manner::Follows);
+    cluster.start_all();
+    tree.wait_for_acknowledged(2);
+    tree.wait_until_unlocked();
+    assert!(!restarted.has_exited());
+}
+
 /// The leader waits for the lock while it loses contact with the other nodes, and gets it after
 /// they have pointed the proxies at another master.
 #[test]

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use zookeeper_client::{Client, Error};
 
 use super::tree::{self, WrittenAction};
-use super::{ANSWER_LIMIT, Xcodis, timeout_message, value};
+use super::{ANSWER_LIMIT, Xcodis, timeout_message, value, with_timeout};
 use crate::hooks::ProxyUpdate;
 
 /// How often to check that the proxies that have not acknowledged are still online.
@@ -59,6 +59,25 @@ impl Xcodis {
                 () = sleep_until(look_at) => {}
             }
         }
+    }
+
+    /// Whether one of these proxies has started after an action was written. It acknowledges only newer ones.
+    pub(super) async fn has_restarted(
+        &self,
+        client: &Client,
+        proxies: &[String],
+        action: &str,
+    ) -> Result<bool, String> {
+        let created = async |path: &str| {
+            with_timeout(client.check_stat(path)).await.map(|stat| stat.map(|stat| stat.czxid))
+        };
+        let written = created(action).await?;
+        for proxy in proxies {
+            if created(&self.paths.proxy(proxy)).await? > written {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether a proxy is online. A node with an invalid value counts as offline, so that it does not delay the change.
