@@ -100,6 +100,8 @@ pub(super) async fn listen(
     let response = Response::builder()
         .header(header::CONTENT_TYPE, "text/event-stream")
         .header(header::CACHE_CONTROL, "no-store")
+        // Otherwise nginx holds events back until its buffer is full.
+        .header("x-accel-buffering", "no")
         .body(Body::from_stream(events));
     response.map_err(|error| Problem::new(ErrorCode::Refused, error.to_string()))
 }

@@ -60,7 +60,9 @@ async fn notices_of_other_groups_do_not_delay_the_keepalive() {
     rig.context = rig.context.with_notices(notices.clone());
     rig.context.limits.keepalive_after = Duration::from_millis(500);
     let request = Request::get("/v1/events?group=a").body(Body::empty()).expect("a request");
-    let mut body = router(rig.context).oneshot(request).await.expect("infallible").into_body();
+    let response = router(rig.context).oneshot(request).await.expect("infallible");
+    assert_eq!(response.headers()["x-accel-buffering"], "no");
+    let mut body = response.into_body();
     assert_eq!(next(&mut body).await.0, "snapshot");
     let others = async {
         for _ in 0..500 {
