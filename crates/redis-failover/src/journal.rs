@@ -41,14 +41,19 @@ impl Journal {
                 path.display()
             )
         };
-        let mut file =
+        let file =
             OpenOptions::new().create(true).append(true).read(true).open(path).map_err(failed)?;
         let bytes = file.metadata().map_err(failed)?.len();
-        end_last_line(&mut file, bytes).map_err(failed)?;
         let (lines, waiting) = sync_channel(LINES_MAX);
         std::thread::spawn({
             let path = path.to_owned();
-            move || write_all(file, &waiting, &path)
+            // A full disk must not keep the node from starting.
+            move || {
+                if let Err(error) = write_all(file, bytes, &waiting) {
+                    let path = path.display();
+                    tracing::warn!("the journal {path} cannot be written any more: {error}");
+                }
+            }
         });
         let bytes_left = bytes_max.saturating_sub(bytes);
         Ok(Self { path: path.to_owned(), lines: Some(lines), bytes_left })
@@ -97,14 +102,13 @@ fn end_last_line(file: &mut File, bytes: u64) -> std::io::Result<()> {
 }
 
 /// Writes lines as they come. Flushes whenever none is waiting, so that a killed process loses nothing.
-fn write_all(file: File, lines: &Receiver<Vec<u8>>, path: &Path) {
+fn write_all(mut file: File, bytes: u64, lines: &Receiver<Vec<u8>>) -> std::io::Result<()> {
+    end_last_line(&mut file, bytes)?;
     let mut file = BufWriter::new(file);
     while let Ok(line) = lines.recv() {
         let mut waiting = std::iter::once(line).chain(lines.try_iter());
-        let written = waiting.try_for_each(|line| file.write_all(&line));
-        if let Err(error) = written.and_then(|()| file.flush()) {
-            tracing::warn!("the journal {} cannot be written any more: {error}", path.display());
-            return;
-        }
+        waiting.try_for_each(|line| file.write_all(&line))?;
+        file.flush()?;
     }
+    Ok(())
 }

@@ -6,7 +6,9 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread;
 use std::time::Duration;
 
 use redis_failover::config::{BrokerKind, Config, LogFormat, LogLevel};
@@ -38,12 +40,35 @@ pub(crate) const JOURNAL_ERROR: &str = "<3>";
 const WAITING_LINES_MAX: usize = 10_000;
 /// How often the number of lost lines is checked.
 const LOST_LINES_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum time for the last output. Each of the two logs waits a second for its thread.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The log of this process. When it is dropped, it writes the waiting lines, for at most a second in each log.
+/// The log of this process. When it is dropped, it writes the waiting lines, within a time limit.
 pub(crate) struct Log {
-    lost_lines: ErrorCounter,
+    unread_lines: ErrorCounter,
+    unwritten_lines: Arc<AtomicUsize>,
     level: Level,
-    _writers: Vec<WorkerGuard>,
+    writers: Vec<WorkerGuard>,
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        // A writer that gives up says so on standard output, which may be the same blocked pipe.
+        let writers = std::mem::take(&mut self.writers);
+        before_exit(move || drop(writers));
+    }
+}
+
+/// Writes the last output of the process, but does not wait for ever if nobody reads it.
+pub(crate) fn before_exit(write: impl FnOnce() + Send + 'static) {
+    let (done, wait) = mpsc::channel::<()>();
+    let write = move || {
+        write();
+        drop(done);
+    };
+    if thread::Builder::new().spawn(write).is_ok() {
+        let _ = wait.recv_timeout(EXIT_TIMEOUT);
+    }
 }
 
 /// The level of the log.
@@ -63,19 +88,28 @@ impl Log {
         self.level.clone()
     }
 
-    /// Logs how many lines were lost because nobody read them. Runs until it is dropped.
+    /// Logs how many lines were lost. Runs until it is dropped.
     pub(crate) fn report_lost_lines(&self) -> impl Future<Output = ()> + use<> {
-        let (lost_lines, mut told) = (self.lost_lines.clone(), 0);
+        let (unread, unwritten) = (self.unread_lines.clone(), Arc::clone(&self.unwritten_lines));
+        let mut told = [0; 2];
         async move {
             loop {
                 tokio::time::sleep(LOST_LINES_INTERVAL).await;
-                let lost = lost_lines.dropped_lines();
-                let more = lost - std::mem::replace(&mut told, lost);
-                if more > 0 {
+                let lost = [unread.dropped_lines(), unwritten.load(Ordering::Relaxed)];
+                if lost[0] > told[0] {
+                    let more = lost[0] - told[0];
                     tracing::warn!(
                         "{more} lines of this log were lost: standard error was not read in time"
                     );
                 }
+                // This line may be lost too. It is then repeated, so it has the total.
+                if lost[1] > told[1] {
+                    tracing::warn!(
+                        "{} lines of this log were lost since the start: log_file could not be written",
+                        lost[1]
+                    );
+                }
+                told = lost;
             }
         }
     }
@@ -103,13 +137,14 @@ pub(crate) fn start(config: &Config) -> Result<Log, String> {
         Some(_) | None => None,
     };
     let is_journal = config.log_file.is_none() && stderr_is_journal();
+    let unwritten_lines = Arc::<AtomicUsize>::default();
     let (output, has_colours): (Box<dyn Write + Send>, bool) = match &config.log_file {
-        Some(path) => (Box::new(LogFile::open(path)?), false),
+        Some(path) => (Box::new(LogFile::open(path, Arc::clone(&unwritten_lines))?), false),
         None => (Box::new(io::stderr()), io::stderr().is_terminal()),
     };
     // Lines that wait together are written at once: there are many when the masters of a hundred groups die together.
     let lines = in_thread(Box::new(BufWriter::new(output)));
-    let lost_lines = lines.error_counter();
+    let unread_lines = lines.error_counter();
     let own = fmt::layer().with_writer(lines).with_target(false).with_ansi(has_colours);
     let own = match config.log.format {
         LogFormat::Text if is_journal => own.event_format(JournalLines).boxed(),
@@ -122,7 +157,7 @@ pub(crate) fn start(config: &Config) -> Result<Log, String> {
         // This fails only after the log has ended.
         let _ = handle.reload(own_filter(level));
     }));
-    Ok(Log { lost_lines, level, _writers: writers })
+    Ok(Log { unread_lines, unwritten_lines, level, writers })
 }
 
 /// Whether standard error is the journal of systemd. systemd passes the device and inode of that stream.
@@ -182,11 +217,14 @@ where
 }
 
 /// The log file of the program. It is opened for each write, as Redis does, so that it can be moved at any time.
-struct LogFile(PathBuf);
+struct LogFile {
+    path: PathBuf,
+    lost_lines: Arc<AtomicUsize>,
+}
 
 impl LogFile {
-    fn open(path: &Path) -> Result<Self, String> {
-        let file = Self(path.to_owned());
+    fn open(path: &Path, lost_lines: Arc<AtomicUsize>) -> Result<Self, String> {
+        let file = Self { path: path.to_owned(), lost_lines };
         file.append().map_err(|error| {
             format!("the log file {} cannot be written: {error}", path.display())
         })?;
@@ -194,13 +232,16 @@ impl LogFile {
     }
 
     fn append(&self) -> io::Result<File> {
-        OpenOptions::new().append(true).create(true).open(&self.0)
+        OpenOptions::new().append(true).create(true).open(&self.path)
     }
 }
 
 impl Write for LogFile {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        self.append()?.write(lines)
+        self.append().and_then(|mut file| file.write(lines)).or_else(|_| {
+            self.lost_lines.fetch_add(memchr::memchr_iter(b'\n', lines).count(), Ordering::Relaxed);
+            Ok(lines.len())
+        })
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -360,5 +401,21 @@ mod tests {
     fn a_directory_that_cannot_be_written_is_named() {
         let error = BoundedFile::open(Path::new("/dev/null/log"), 10).err().expect("no directory");
         assert!(error.starts_with("raft_log_dir: /dev/null/log/raft.log cannot be"), "{error}");
+    }
+
+    #[test]
+    fn lines_that_the_log_file_does_not_take_are_counted() {
+        let mut file = LogFile::open(Path::new("/dev/full"), Arc::default()).expect("it opens");
+        file.write_all(b"one\ntwo\n").expect("the log goes on");
+        assert_eq!(file.lost_lines.load(Ordering::Relaxed), 2);
+    }
+
+    #[test]
+    fn the_exit_does_not_wait_for_a_pipe_that_nobody_reads() {
+        let (reader, mut writer) = io::pipe().expect("a pipe");
+        let (ended, end) = mpsc::channel();
+        before_exit(move || drop(ended.send(writer.write_all(&vec![0; 16 << 20]))));
+        assert!(end.try_recv().is_err(), "it is still blocked");
+        drop(reader);
     }
 }

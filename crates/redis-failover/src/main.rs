@@ -63,15 +63,21 @@ fn main() -> ExitCode {
         Err(error) => return fail(EXIT_FAILED, &format!("cannot start threads: {error}")),
     };
     runtime.spawn(log.report_lost_lines());
+    let has_log_file = config.log_file.is_some();
     let ended = runtime.block_on(run(config, log.level()));
     runtime.shutdown_timeout(THREADS_TIMEOUT);
+    let error = match ended {
+        Ok(code) => return code,
+        Err(error) => error,
+    };
+    if has_log_file {
+        tracing::error!("{error}");
+    }
     // The log is ended first, so that its lines do not mix with the message.
     drop(log);
-    match ended {
-        Ok(code) => code,
-        Err(StartError::Config(error)) => fail(EXIT_USAGE, &error.to_string()),
-        Err(error) => fail(EXIT_FAILED, &error.to_string()),
-    }
+    let code = if matches!(error, StartError::Config(_)) { EXIT_USAGE } else { EXIT_FAILED };
+    log::before_exit(move || print_error(&error.to_string()));
+    ExitCode::from(code)
 }
 
 /// Raises the limit of open files as far as possible. Each instance needs a connection, and a second one while its
@@ -211,8 +217,12 @@ fn print(text: &str) {
 }
 
 fn fail(code: u8, message: &str) -> ExitCode {
+    print_error(message);
+    ExitCode::from(code)
+}
+
+fn print_error(message: &str) {
     use std::io::Write as _;
     let level = if log::stderr_is_journal() { log::JOURNAL_ERROR } else { "" };
     let _ = writeln!(std::io::stderr(), "{level}redis-failover: {message}");
-    ExitCode::from(code)
 }

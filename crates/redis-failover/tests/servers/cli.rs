@@ -317,6 +317,17 @@ fn a_taken_port_is_status_1() {
 }
 
 #[test]
+fn the_log_file_says_why_a_start_failed() {
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let addr = format!("-addr={}", taken.local_addr().expect("it is bound"));
+    let log = tempfile::NamedTempFile::new().expect("a file");
+    let ended = Daemon::run(&[&addr, &format!("-log_file={}", log.path().display())], &[]);
+    for said in [ended.stderr, fs::read_to_string(&log).expect("it is text")] {
+        assert_eq!(said.matches("cannot listen on").count(), 1, "{said}");
+    }
+}
+
+#[test]
 fn a_directory_for_rafts_messages_that_cannot_be_written_is_status_1() {
     let raft = ["-raft_addr=127.0.0.1:1", "-raft_data_dir=/dev/null/data"];
     let ended = Daemon::run(&[&raft[..], &["-raft_log_dir=/dev/null/log"]].concat(), &[]);

@@ -82,3 +82,16 @@ fn a_journal_that_cannot_be_written_fails_the_start_and_is_named() {
         ended.stderr
     );
 }
+
+/// The limit for the size of files stands in for a full disk.
+#[test]
+fn a_node_starts_although_its_journal_has_filled_the_disk() {
+    let journal = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&journal, "{\"an incomplete line").expect("it is ours");
+    let (binary, flag) = (Daemon::binary(), format!("-journal_file={}", journal.path().display()));
+    let binary = binary.to_str().expect("a plain path");
+    let args = ["-c", r#"trap "" XFSZ; ulimit -f 0; exec "$0" "$@""#, binary, &flag];
+    let node = Daemon::start_with("sh".as_ref(), &args, &[]);
+    node.wait_for_log("cannot be written any more", PATIENCE);
+    assert_eq!(node.get("/v1/health").status, 200);
+}
