@@ -1,7 +1,9 @@
 // The page in a real browser, with a real node and real servers.
 
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 
 import { masters } from './crowd.js';
@@ -34,6 +36,35 @@ const dialog = (page) => page.getByRole('dialog');
 /** Waits until the page has drawn what it knows. */
 const frames = (page) => page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
 const masterOf = async (node, name) => (await api(node, `v1/groups/${encodeURIComponent(name)}`)).group.master;
+
+test('the scripts use no name that is not defined', () => {
+  const cwd = import.meta.dirname;
+  const lint = spawnSync(join(cwd, 'node_modules/.bin/oxlint'), [join(cwd, '../../src/http/page')], { cwd, encoding: 'utf8' });
+  assert.equal(lint.status, 0, lint.error ?? lint.stdout + lint.stderr);
+});
+
+test('every view is shown, and an error in one does not stop the header and the title', async () => {
+  const node = await guard({ shop: await rig.group(1) });
+  const page = await rig.window();
+  const hook = { name: 'pager', delivered: 1, failed: 0, queued: 0, last_at: new Date().toISOString(), last_error: null };
+  await page.route('**/v1/hooks', (route) => route.fulfill({ json: { hooks: [hook] } }));
+  const views = { '': 'The group is healthy', 'groups/shop': 'would take over now', history: 'Nothing was done yet.', nodes: '1 delivered' };
+  for (const [path, words] of Object.entries(views)) {
+    await page.goto(`${node.url}#/${path}`);
+    await page.getByText(words).waitFor();
+  }
+  await page.getByText('serves this page').waitFor();
+  assert.deepEqual(page.faults, []);
+
+  await page.evaluate(async () => {
+    (await import('./page/nodes.js')).Nodes.prototype.update = () => {
+      throw new Error('the view is broken');
+    };
+  });
+  await node.kill();
+  await page.getByRole('alert').getByText(node.addr).waitFor();
+  assert.match(await page.title(), /^No answer/);
+});
 
 test('a new master is shown within a second', async () => {
   const groups = { shop: await rig.group(2), carts: await rig.group(2), queue: await rig.group(2) };

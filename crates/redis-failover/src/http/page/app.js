@@ -38,13 +38,13 @@ function decoded(name) {
 function show() {
   view?.close();
   view = viewOf(location.hash);
-  view.open(main);
   const path = view instanceof Group ? '#/' : location.hash || '#/';
   for (const link of document.querySelectorAll('nav a')) {
     if (link.hash === path) link.setAttribute('aria-current', 'page');
     else link.removeAttribute('aria-current');
   }
   title();
+  view.open(main);
 }
 
 /** The title of the tab shows the problems. */
@@ -68,10 +68,11 @@ function draw(names) {
     const names = changed;
     changed = new Set();
     isDue = false;
-    groups.update(names);
-    if (view !== groups) view.update(names);
+    // These come first, so that an error in a view cannot hide a problem.
     header();
     title();
+    groups.update(names);
+    if (view !== groups) view.update(names);
   });
 }
 

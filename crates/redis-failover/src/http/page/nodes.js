@@ -88,3 +88,27 @@ function members() {
   const head = ['node', 'role', 'state', 'contact'].map((name) => el('th', { scope: 'col' }, name));
   return el('table', { class: 'members' }, el('thead', {}, el('tr', {}, head)), el('tbody', {}, state.members.map(line)));
 }
+
+function contact({ id, last_contact_ms: ms }) {
+  if (id === state.node) return 'serves this page';
+  return ms === null ? 'not heard yet' : `heard ${duration(ms)} ago`;
+}
+
+function problems({ problems: list, version }) {
+  return [
+    el('h2', {}, 'Problems'),
+    list.length === 0 && el('p', {}, 'This node reports none.'),
+    el('ul', { class: 'problems' }, list.map((problem) => el('li', {}, prose(problem)))),
+    el('p', { class: 'quiet' }, `redis-failover ${version}`),
+  ];
+}
+
+function hooks(list) {
+  const line = (hook) => {
+    const error = hook.last_error && `last error: ${hook.last_error}`;
+    const figures = `${hook.delivered} delivered, ${hook.failed} failed, ${hook.queued} waiting`;
+    const last = hook.last_at && `last call ${hook.last_at}`;
+    return el('li', { key: hook.name }, el('strong', {}, hook.name), ' ', prose([figures, last, error].filter(Boolean).join('; ')));
+  };
+  return [el('h2', {}, 'Hooks'), el('ul', { class: 'problems' }, list.map(line))];
+}
