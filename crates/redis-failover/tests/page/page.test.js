@@ -430,6 +430,40 @@ test('the first master is added on the page', async () => {
   assert.deepEqual(page.faults, []);
 });
 
+test('nodes that are dead count as lost, and no replica takes over without a quorum', async () => {
+  const { master } = await rig.group(1);
+  const peers = [await rig.freePort(), await rig.freePort(), await rig.freePort()].map((port) => `127.0.0.1:${port}`);
+  const raft = (peer) => [`-raft_addr=${peer}`, `-raft_cluster=${peers}`, `-raft_data_dir=${rig.path(peer)}`];
+  const nodes = await Promise.all(peers.map((peer) => rig.program([...raft(peer), `-masters=${master.addr}`, ...QUICK])));
+  const [page, group] = [await rig.window(), await rig.window()];
+  await group.goto(`${nodes[0].url}#/groups/${master.addr}`);
+  await group.getByText('would take over now').waitFor();
+  await page.goto(`${nodes[0].url}#/nodes`);
+  await page.getByText('Decisions need 2 of 3 nodes, so 1 can be lost.').waitFor();
+  await nodes[1].kill();
+  await page.getByText('so none of those that answer can be lost.').waitFor();
+  await nodes[2].kill();
+  await page.getByText('but only 1 answers.').waitFor();
+  await group.getByText('too few nodes can agree').waitFor();
+  assert.equal(await group.getByText('would take over now').count(), 0);
+  assert.deepEqual([...page.faults, ...group.faults], []);
+});
+
+test('no replica is said to take over while the node does not act', async () => {
+  const { master, replicas } = await rig.group(1);
+  const node = await guard({ stuck: { master } });
+  await ask(replicas[0].port, 'ACL SETUSER default -replicaof -slaveof');
+  await master.kill();
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/stuck`);
+  const shown = await until('the node waits', async () => {
+    const text = await page.locator('main').textContent();
+    return text.includes('nothing is done: the last failover failed') && text;
+  });
+  assert.doesNotMatch(shown, /would take over now|can take over/);
+  assert.ok(shown.includes(`has not been replaced yet. ${replicas[0].addr} would be the first choice.`), shown);
+});
+
 test('a thousand groups are quick', async () => {
   const port = await rig.freePort();
   await rig.crowd(GROUPS, port);

@@ -122,6 +122,10 @@ function isIdle({ status }) {
   return status === 'paused' || status === 'halted';
 }
 
+function hasNoQuorum(group) {
+  return group.diagnosis.name === 'QuorumLost' || !state.leader;
+}
+
 function verdict(group) {
   const kind = look(group);
   const at = conditionSince(group);
@@ -186,20 +190,22 @@ function buttons(group, instance) {
 }
 
 function future(group, instance) {
-  if (instance.addr === group.successor && !isIdle(group)) return 'would take over now';
+  const isHeldBack = isIdle(group) || hasNoQuorum(group) || group.diagnosis.not_acting_because;
+  if (instance.addr === group.successor && !isHeldBack) return 'would take over now';
   return instance.eligible ? 'could take over' : `would not take over: it ${instance.not_eligible_because}`;
 }
 
 /** What happens if the master dies now. */
 function successor(group) {
-  const nobodyActs = group.diagnosis.name === 'QuorumLost' || !state.leader;
   const isDown = group.instances[0]?.state === 'down';
   const when = isDown ? 'The master is down, and ' : 'If the master died now, ';
   const then = isDown ? ['is not replaced', 'can'] : ['it would not be replaced', 'could'];
-  let words = [`no replica ${then[1]} take over.`];
+  const best = el('strong', {}, group.successor);
+  let words = [best, isDown ? ' can take over.' : ' would take over.'];
   if (isIdle(group)) words = [`${then[0]}: the group is ${group.status}.`];
-  else if (nobodyActs) words = [`${then[0]}: too few nodes can agree.`];
-  else if (group.successor) words = [el('strong', {}, group.successor), isDown ? ' can take over.' : ' would take over.'];
+  else if (hasNoQuorum(group)) words = [`${then[0]}: too few nodes can agree.`];
+  else if (!group.successor) words = [`no replica ${then[1]} take over.`];
+  else if (group.diagnosis.not_acting_because) words = [isDown && 'has not been replaced yet. ', best, ' would be the first choice.'];
   return el('p', { class: 'successor' }, when, words);
 }
 

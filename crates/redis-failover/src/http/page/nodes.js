@@ -65,11 +65,14 @@ function headline() {
 }
 
 function quorum() {
-  const voters = state.members.filter((member) => member.role !== 'learner').length;
-  if (voters === 0) return 'This node knows no members yet.';
-  if (voters < 2) return 'A single node is a single point of failure: three can lose one and go on.';
-  const majority = Math.floor(voters / 2) + 1;
-  return `Decisions need ${majority} of ${voters} nodes, so ${voters - majority} can be lost.`;
+  const voters = state.members.filter((member) => member.role !== 'learner');
+  if (voters.length === 0) return 'This node knows no members yet.';
+  if (voters.length < 2) return 'A single node is a single point of failure: three can lose one and go on.';
+  const majority = Math.floor(voters.length / 2) + 1;
+  const answering = voters.filter((member) => member.reachable).length;
+  const need = `Decisions need ${majority} of ${voters.length} nodes`;
+  if (answering < majority) return `${need}, but only ${answering} ${answering === 1 ? 'answers' : 'answer'}.`;
+  return `${need}, so ${answering - majority || 'none'}${answering < voters.length ? ' of those that answer' : ''} can be lost.`;
 }
 
 function members() {
