@@ -464,6 +464,17 @@ test('no replica is said to take over while the node does not act', async () => 
   assert.ok(shown.includes(`has not been replaced yet. ${replicas[0].addr} would be the first choice.`), shown);
 });
 
+test('the row of a paused group shows its warning', async () => {
+  const { master, replicas } = await rig.group(1);
+  const node = await guard({ shop: { master } });
+  await api(node, 'v1/groups/shop/pause', { method: 'POST', body: JSON.stringify({ reason: 'maintenance' }) });
+  await replicas[0].kill();
+  await until('the replica is down', async () => (await api(node, 'v1/groups/shop')).group.instances[1].state === 'down');
+  const page = await rig.window();
+  await page.goto(node.url);
+  await row(page, 'shop').getByText(new RegExp(`maintenance; .*${replicas[0].addr}`)).waitFor();
+});
+
 test('a thousand groups are quick', async () => {
   const port = await rig.freePort();
   await rig.crowd(GROUPS, port);

@@ -123,7 +123,9 @@ function row(group) {
   const recent = state.recent.get(group.name);
   const kind = look(group);
   const at = conditionSince(group);
-  const said = group.severity === 'error' ? sentence(group) : (recent?.sentence ?? group.status_reason ?? group.diagnosis.reason);
+  // The reason for a pause does not explain a warning.
+  const needsAll = kind === 'error' || (kind === 'warning' && group.status === 'paused');
+  const said = needsAll ? sentence(group) : (recent?.sentence ?? group.status_reason ?? group.diagnosis.reason);
   return el(
     'li',
     { class: recent ? `${kind} recent` : kind },
