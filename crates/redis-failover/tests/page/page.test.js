@@ -217,6 +217,20 @@ test('a change that was sent cannot be cancelled, and may have happened if a pro
   await dialog(page).getByText('The change may have happened').waitFor();
 });
 
+test('a dry run ends if the node hangs or is dead, and is not taken for a change', async () => {
+  const node = await guard({ cache: await rig.group(1) });
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/cache`);
+  const button = page.getByRole('button', { name: 'Switch over…' });
+  await button.waitFor();
+  for (const stop of [() => node.child.kill('SIGSTOP'), node.kill]) {
+    await stop();
+    await button.click();
+    assert.equal(await dialog(page).locator('.refused').textContent(), 'The node does not answer.');
+    await dialog(page).getByRole('button', { name: 'Cancel' }).click();
+  }
+});
+
 test('a switchover by mouse, and one by keyboard alone', async () => {
   const { master, replicas } = await rig.group(1);
   const node = await guard({ cache: { master } });

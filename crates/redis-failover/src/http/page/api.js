@@ -1,6 +1,9 @@
 // Requests to the node that served this page, relative to the path of the page.
 
 const NODE = new URL('../', import.meta.url);
+const READ_MS = 10_000;
+const ALIVE_MS = 3_000;
+const LOGIN_MS = 120_000;
 
 /** An address of the API, such as `v1/groups`. */
 export function address(path) {
@@ -18,12 +21,30 @@ export class Refused extends Error {}
 /** An error of a proxy in between, which may have passed the request on. */
 class ProxyFailed extends Refused {}
 
-export async function get(path, limitMs = 10_000) {
+export function get(path, limitMs = READ_MS) {
+  return ask(path, { signal: AbortSignal.timeout(limitMs) }).catch(unanswered);
+}
+
+/** What the node reports of itself. 503 has the same content. */
+export function health() {
+  const options = { cache: 'no-store', signal: AbortSignal.timeout(READ_MS) };
+  return fetch(address('v1/health'), options).then((response) => response.json()).catch(unanswered);
+}
+
+/** Asks what a change would do. The browser may ask for a login first, so the limit is long while the node is alive. */
+export async function dryRun(path, body) {
+  const stop = new AbortController();
+  const timer = setInterval(() => get('v1/live', ALIVE_MS).catch(() => stop.abort()), ALIVE_MS);
+  const signal = AbortSignal.any([stop.signal, AbortSignal.timeout(LOGIN_MS)]);
   try {
-    return await ask(path, { signal: AbortSignal.timeout(limitMs) });
-  } catch (error) {
-    throw error instanceof Refused ? error : new Error('The node does not answer.');
+    return await ask(path, { method: 'POST', body: JSON.stringify({ ...body, dry_run: true }), signal }).catch(unanswered);
+  } finally {
+    clearInterval(timer);
   }
+}
+
+function unanswered(error) {
+  throw error instanceof Refused ? error : new Error('The node does not answer.');
 }
 
 /** A `get` for repeated reads of one thing. It returns the answer or `{ error }`, and `null` if a later read came back first. */

@@ -1,6 +1,6 @@
 // The nodes of the cluster, who leads, and what they report of themselves.
 
-import { address, get, pageOf } from './api.js';
+import { get, health, pageOf } from './api.js';
 import { el, fill } from './dom.js';
 import { state } from './state.js';
 import { prose } from './times.js';
@@ -32,10 +32,7 @@ export class Nodes {
 
   async #read() {
     try {
-      const [health, { hooks }] = await Promise.all([fetch(address('v1/health'), { cache: 'no-store' }), get('v1/hooks')]);
-      // 503 has the same content.
-      this.#health = await health.json();
-      this.#hooks = hooks;
+      [this.#health, { hooks: this.#hooks }] = await Promise.all([health(), get('v1/hooks')]);
       this.#missing = null;
     } catch (error) {
       this.#missing = error.message;

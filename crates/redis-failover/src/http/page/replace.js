@@ -1,6 +1,6 @@
 // Another master: switchover and failover, each with the dry run of the node first.
 
-import { get, send, within } from './api.js';
+import { dryRun, get, send, within } from './api.js';
 import { ask, choice, tick } from './dialog.js';
 import { exact, size } from './words.js';
 
@@ -30,7 +30,7 @@ function successors(group) {
 
 async function prepare(group, kind, wish, verb) {
   const path = within(group.name, kind);
-  const draft = await send('POST', path, { ...wish, dry_run: true });
+  const draft = await dryRun(path, wish);
   const to = draft.new_master;
   return {
     sentence: `${to} becomes the master in place of ${draft.old_master}.`,
