@@ -186,8 +186,35 @@ test('a plan is not carried out if the master changed before it was confirmed', 
   const to = replicas.find(({ addr }) => !planned.endsWith(addr)).addr;
   await api(node, 'v1/groups/cache/switchover', { method: 'POST', body: JSON.stringify({ to }) });
   await act.click();
-  await dialog(page).getByText(`Nothing was changed: ${to} has replaced ${master.addr}`).waitFor();
+  await dialog(page).getByText('Nothing was changed').waitFor();
   assert.equal(await masterOf(node, 'cache'), to);
+});
+
+test('a failover asks again if its replica lost the link, but not if only amounts changed', async () => {
+  const { master, replicas } = await rig.group(1);
+  const [{ port, addr }] = replicas;
+  const node = await guard({ cache: { master } });
+  const page = await rig.window();
+  const amounts = ['900 ms and 1 key', '1.2 s and 20 keys', '2 min and 300 keys'];
+  await page.route('**/failover', async (route) => {
+    const response = await route.fetch();
+    const json = await response.json();
+    if (json.dry_run) json.warnings.push(`${addr} is ${amounts.shift()} behind`);
+    await route.fulfill({ response, json });
+  });
+  await page.goto(`${node.url}#/groups/cache`);
+  await page.getByRole('button', { name: 'Fail over…' }).click();
+  await dialog(page).getByRole('checkbox').check();
+  const act = dialog(page).getByRole('button', { name: `Fail over to ${addr}` });
+  await act.waitFor();
+  await ask(port, 'CONFIG SET masterauth wrong\r\nCLIENT KILL TYPE master');
+  await page.locator('.servers').getByText('link down').waitFor();
+  await act.click();
+  await dialog(page).getByText(`${addr} has no link to ${master.addr}`).waitFor();
+  assert.equal(await masterOf(node, 'cache'), master.addr);
+  await act.click();
+  await dialog(page).getByText(`Done: ${addr} is the master`).waitFor();
+  assert.deepEqual(page.faults, []);
 });
 
 test('a failed change does not claim to know the master', async () => {
@@ -197,7 +224,8 @@ test('a failed change does not claim to know the master', async () => {
   await page.getByRole('button', { name: 'Switch over…' }).click();
   const act = dialog(page).getByRole('button', { name: 'Switch over to' });
   await act.waitFor();
-  await page.route('**/switchover', (route) => route.fulfill({ json: { outcome: 'failed', reason: 'both are replicas' } }));
+  const json = { outcome: 'failed', reason: 'both are replicas' };
+  await page.route('**/switchover', (route) => (route.request().postDataJSON().dry_run ? route.fallback() : route.fulfill({ json })));
   await act.click();
   await dialog(page).getByText('The change failed. Check in the history').waitFor();
   await dialog(page).getByText('both are replicas').waitFor();
@@ -299,16 +327,20 @@ test('removing a rule says that the configuration file still has one', async () 
   assert.deepEqual(page.faults, []);
 });
 
-test('resuming warns of a second master', async () => {
+test('resuming warns of a second master, also of one that appears while the dialog is open', async () => {
   const group = await rig.group(1);
   const node = await guard({ twice: group });
   await api(node, 'v1/groups/twice/pause', { method: 'POST' });
-  await ask(group.replicas[0].port, 'REPLICAOF NO ONE');
   const page = await rig.window();
   await page.goto(`${node.url}#/groups/twice`);
-  await page.getByText('is a master too').waitFor();
   await page.getByRole('button', { name: 'Resume…' }).click();
+  const act = dialog(page).getByRole('button', { name: 'Resume' });
+  await act.waitFor();
+  await ask(group.replicas[0].port, 'REPLICAOF NO ONE');
+  await page.locator('.servers').getByText('is a master too').waitFor();
+  await act.dblclick({ delay: 100 });
   await dialog(page).getByText(`To keep ${group.replicas[0].addr} instead, first make ${group.master.addr} its replica.`).waitFor();
+  assert.equal((await api(node, 'v1/groups/twice')).group.status, 'paused');
   assert.deepEqual(page.faults, []);
 });
 

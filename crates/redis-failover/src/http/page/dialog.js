@@ -6,8 +6,9 @@ import { prose } from './times.js';
 /**
  * Opens a dialog.
  *
- * `plan()` is asked at the start and whenever a field changes, and returns `{ sentence, steps, warnings, verb, act }`, or
- * throws the reason why the change is not possible. `act()` changes something and returns `{ sentence, warnings }` on how that ended.
+ * `plan()` returns `{ sentence, steps, warnings, verb, act }`, or throws the reason why the change is not possible. It is asked at
+ * the start, whenever a field changes, and again on confirmation: another sentence or a new warning needs a new confirmation.
+ * `act()` changes something and returns `{ sentence, warnings }` on how that ended.
  */
 export function ask({ title, fields = [], plan }) {
   new Question(title, fields, plan).open();
@@ -19,7 +20,8 @@ class Question {
   #ready = null;
   #content = el('div', { class: 'plan', 'aria-live': 'polite' });
   #cancel = el('button', { type: 'button', onclick: () => this.#dialog.close() }, 'Cancel');
-  #act = el('button', { type: 'submit', class: 'primary', disabled: true }, '…');
+  // The second half of a double click must not confirm a plan that the first half brought up.
+  #act = el('button', { type: 'submit', class: 'primary', disabled: true, onclick: (event) => event.detail > 1 && event.preventDefault() }, '…');
   #fields;
   #dialog;
 
@@ -40,7 +42,8 @@ class Question {
     this.#prepare();
   }
 
-  async #prepare() {
+  /** Shows the plan, or returns it if the `confirmed` one covers it. */
+  async #prepare(confirmed = null) {
     const turn = (this.#asked += 1);
     this.#ready = null;
     this.#act.disabled = true;
@@ -52,21 +55,24 @@ class Question {
     } catch (error) {
       shown = refused(error);
     }
-    // A field was changed meanwhile, and its own plan is on the way.
-    if (turn !== this.#asked) return;
+    // Meanwhile the dialog was cancelled, or a field was changed and its own plan is on the way.
+    if (!this.#dialog.open || turn !== this.#asked) return null;
+    if (confirmed && plan && covers(confirmed, plan)) return plan;
     this.#ready = plan;
-    fill(this.#content, shown);
+    const why = plan ? 'Nothing was changed, because the plan is different now. Check it and confirm again.' : 'Nothing was changed.';
+    fill(this.#content, confirmed && el('p', {}, el('span', { class: 'mark warning' }), why), shown);
     this.#act.hidden = this.#act.disabled = plan === null;
     if (plan) this.#act.textContent = plan.verb;
+    if (confirmed) this.#cancel.focus();
+    return null;
   }
 
   async #submit(event) {
     event.preventDefault();
-    if (!this.#ready) return;
-    const { act, verb } = this.#ready;
-    this.#ready = null;
+    const plan = this.#ready && (await this.#prepare(this.#ready));
+    if (!plan) return;
+    const { act, verb } = plan;
     this.#fields.disabled = true;
-    this.#act.disabled = true;
     this.#act.textContent = `${verb} …`;
     // A change that was sent cannot be cancelled.
     this.#cancel.textContent = 'Close';
@@ -81,6 +87,13 @@ class Question {
     fill(this.#content, shown);
     this.#cancel.focus();
   }
+}
+
+/** Amounts and their units change all the time under load, so they do not make a warning new. Addresses do. */
+function covers(confirmed, { sentence, warnings = [] }) {
+  const kind = (warning) => warning.replace(/ \d+(\.\d+)?( \w+|(?=[,;)]|$))/g, '');
+  const known = new Set(confirmed.warnings?.map(kind));
+  return sentence === confirmed.sentence && warnings.every((warning) => known.has(kind(warning)));
 }
 
 function described({ sentence, steps = [], warnings = [] }) {

@@ -1,6 +1,6 @@
 // Pause, resume, rules for promotion, and forgetting a replica.
 
-import { send, within } from './api.js';
+import { get, send, within } from './api.js';
 import { ask, choice, text } from './dialog.js';
 import { now } from './state.js';
 import { sentence, spaced } from './words.js';
@@ -38,18 +38,21 @@ export function openPause(group) {
   });
 }
 
-export function openResume(group) {
+export function openResume({ name }) {
   ask({
-    title: `Resume ${group.name}`,
-    plan: () => ({
-      sentence: 'Failovers are enabled again. A master that you promoted meanwhile is adopted if it is the only one, and has the data.',
-      warnings: [sentence(group), ...secondMasters(group)],
-      verb: 'Resume',
-      act: async () => {
-        await send('POST', within(group.name, 'resume'));
-        return { sentence: 'The group is resumed.' };
-      },
-    }),
+    title: `Resume ${name}`,
+    plan: async () => {
+      const { group } = await get(within(name));
+      return {
+        sentence: 'Failovers are enabled again. A master that you promoted meanwhile is adopted if it is the only one, and has the data.',
+        warnings: [sentence(group), ...secondMasters(group)],
+        verb: 'Resume',
+        act: async () => {
+          await send('POST', within(name, 'resume'));
+          return { sentence: 'The group is resumed.' };
+        },
+      };
+    },
   });
 }
 

@@ -35,17 +35,17 @@ async function prepare(group, kind, wish, verb) {
   return {
     sentence: `${to} becomes the master in place of ${draft.old_master}.`,
     steps: draft.plan,
-    warnings: draft.warnings,
+    warnings: [...draft.warnings, ...unlinked((await get(within(group.name))).group, to)],
     verb: `${verb} to ${to}`,
-    act: async () => {
-      const { master } = (await get(within(group.name))).group;
-      if (master !== draft.old_master) {
-        throw new Error(`Nothing was changed: ${master} has replaced ${draft.old_master} since the plan was shown.`);
-      }
-      // Use the replica that was shown, even if another one is the best now.
-      return ended(await send('POST', path, { ...wish, to }), group, draft.warnings);
-    },
+    // Use the replica that was shown, even if another one is the best a moment later.
+    act: async () => ended(await send('POST', path, { ...wish, to }), group, draft.warnings),
   };
+}
+
+/** A replica without a link to a live master falls further behind, which the dry run only shows as a number. */
+function unlinked({ master, instances }, to) {
+  const find = (addr) => instances.find((instance) => instance.addr === addr);
+  return find(master)?.state === 'up' && find(to)?.link === 'down' ? [`${to} has no link to ${master}, and gets no new writes`] : [];
 }
 
 function ended({ outcome, reason, old_master, new_master, write_gap_ms, bytes_possibly_lost, warnings }, group, shown) {
