@@ -231,7 +231,7 @@ test('a failed change does not claim to know the master', async () => {
   await dialog(page).getByText('both are replicas').waitFor();
 });
 
-test('a change that was sent cannot be cancelled, and may have happened if a proxy gives up', async () => {
+test('a change that was sent cannot be cancelled, and a closed dialog comes back if a proxy gives up', async () => {
   const node = await guard({ cache: await rig.group(1) });
   const page = await rig.window();
   let sent;
@@ -241,6 +241,8 @@ test('a change that was sent cannot be cancelled, and may have happened if a pro
   await dialog(page).getByRole('button', { name: 'Pause' }).click();
   await until('the request is sent', () => sent);
   assert.deepEqual(await dialog(page).getByRole('button').allTextContents(), ['Close', 'Pause …']);
+  await dialog(page).getByRole('button', { name: 'Close' }).click();
+  await page.locator('dialog').waitFor({ state: 'detached' });
   await sent.fulfill({ status: 504, body: '<h1>Gateway Time-out</h1>' });
   await dialog(page).getByText('The change may have happened').waitFor();
 });
@@ -377,8 +379,9 @@ test('a pause and its end, and texts that stay texts', async () => {
   await dialog(page).getByLabel('Reason').fill(NASTY);
   await dialog(page).getByRole('button', { name: 'Pause', exact: true }).click();
   await dialog(page).getByText('The group is paused.').waitFor();
-  await page.keyboard.press('Escape');
   await page.locator('.verdict').getByText(NASTY).waitFor();
+  await page.keyboard.press('Escape');
+  await page.locator('main:focus').waitFor();
   assert.equal((await api(node, 'v1/groups')).groups[0].status, 'paused');
 
   await page.getByRole('button', { name: 'Resume…' }).click();

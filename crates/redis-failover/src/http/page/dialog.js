@@ -33,13 +33,23 @@ class Question {
     const buttons = el('p', { class: 'buttons' }, this.#cancel, this.#act);
     const form = el('form', { onsubmit: (event) => this.#submit(event) }, this.#fields, this.#content, buttons);
     this.#dialog = el('dialog', { 'aria-label': title }, el('h2', {}, title), form);
-    this.#dialog.addEventListener('close', () => this.#dialog.remove());
+    this.#dialog.addEventListener('close', () => this.#dialog.open || this.#remove());
   }
 
   open() {
+    this.#show();
+    this.#prepare();
+  }
+
+  #show() {
     document.getElementById('dialogs').append(this.#dialog);
     this.#dialog.showModal();
-    this.#prepare();
+  }
+
+  #remove() {
+    this.#dialog.remove();
+    // The button that opened the dialog may be gone.
+    if (document.activeElement === document.body) document.getElementById('main').focus({ preventScroll: true });
   }
 
   /** Shows the plan, or returns it if the `confirmed` one covers it. */
@@ -77,14 +87,19 @@ class Question {
     // A change that was sent cannot be cancelled.
     this.#cancel.textContent = 'Close';
     let shown;
+    let isWell = false;
     try {
-      shown = described(await act());
+      const result = await act();
+      shown = described(result);
+      isWell = !result.warnings?.length;
     } catch (error) {
       shown = refused(error);
     }
     this.#fields.hidden = true;
     this.#act.hidden = true;
     fill(this.#content, shown);
+    // A user who closed the dialog would assume that the change worked.
+    if (!isWell && !this.#dialog.open) this.#show();
     this.#cancel.focus();
   }
 }
