@@ -433,6 +433,27 @@ test('a node that dies is said to be lost, and is back by itself', async () => {
   assert.deepEqual(page.faults, []);
 });
 
+test('a tab that was hidden says that its data is old, also when it is scrolled', async () => {
+  const node = await guard({ queue: await rig.group(1) });
+  const page = await rig.window({ viewport: { width: 390, height: 400 } });
+  const hide = (value) => {
+    Object.defineProperty(document, 'hidden', { value, configurable: true });
+    document.dispatchEvent(new Event('visibilitychange'));
+  };
+  await page.goto(`${node.url}#/groups/queue`);
+  await page.getByRole('button', { name: 'Examine now' }).scrollIntoViewIfNeeded();
+  await page.evaluate(hide, true);
+  assert.match(await page.title(), /^Not updated/);
+  node.child.kill('SIGSTOP');
+  await page.evaluate(hide, false);
+  const notice = page.locator('.notice');
+  assert.match(await notice.textContent(), /What you see is from/);
+  assert.ok((await notice.boundingBox()).y >= 0, 'the notice is in view');
+  node.child.kill('SIGCONT');
+  await notice.waitFor({ state: 'detached' });
+  assert.equal(await page.title(), 'queue · redis-failover');
+});
+
 test('the link to the leader works between nodes with TLS', async () => {
   const [cert, key] = [rig.path('node.crt'), rig.path('node.key')];
   const request = ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=127.0.0.1', '-out', cert, '-keyout', key];

@@ -50,7 +50,9 @@ function show() {
 /** The title of the tab shows the problems. */
 function title() {
   const errors = [...state.groups.values()].filter((group) => group.severity === 'error').length;
-  const before = state.lostAt ? 'No answer · ' : errors > 0 ? `(${errors}) ` : '';
+  let before = errors > 0 ? `(${errors}) ` : '';
+  if (document.hidden || state.hiddenAt) before += 'Not updated · ';
+  if (state.lostAt && !document.hidden) before = 'No answer · ';
   document.title = `${before}${view.title} · redis-failover`;
 }
 
@@ -107,6 +109,7 @@ async function readCluster() {
 function hear(kind, data) {
   if (kind === 'snapshot') {
     replaceAll(data.groups);
+    state.hiddenAt = null;
     draw(null);
   } else if (kind === 'change') {
     replace(data.name, data.group);
@@ -117,6 +120,14 @@ function hear(kind, data) {
     draw(data.groups.map((group) => group.name));
   }
 }
+
+// A hidden tab gets no events and no frames.
+document.addEventListener('visibilitychange', () => {
+  if (document.hidden && state.isRead) state.hiddenAt ??= state.lostAt ?? now();
+  header();
+  title();
+  readCluster();
+});
 
 // --- Keys ------------------------------------------------------------------
 

@@ -3,7 +3,7 @@
 import { pageOf } from './api.js';
 import { el, fill } from './dom.js';
 import { nodeName, state } from './state.js';
-import { since } from './times.js';
+import { moment, since } from './times.js';
 import { duration } from './words.js';
 
 /** The data of a node is stale if the node has not heard from the others for this long. */
@@ -32,6 +32,7 @@ function leader() {
 
 function notice() {
   if (state.lostAt) return lost();
+  if (state.hiddenAt) return warning('warning', 'This tab was in the background. ', age(state.hiddenAt), 'Updating …');
   const problem = state.problem && `Problem: ${state.problem}`;
   if (!state.leader) return warning('error', `No leader is known: no node acts on any group. ${problem ?? ''}`.trim());
   if (problem) return warning('error', problem);
@@ -50,10 +51,14 @@ function lost() {
     el('span', { 'aria-hidden': 'true' }, ' ', since(new Date(state.lostAt).toISOString())),
     '. ',
     state.lostBecause && `${state.lostBecause} `,
-    state.groups.size > 0 && 'What you see is what it knew then. ',
+    state.groups.size > 0 && age(state.hiddenAt ?? state.lostAt),
     'Trying again.',
     others.length > 0 && el('span', {}, ' Other nodes: ', others.map(({ id, http }) => [el('a', { href: pageOf(http) }, id), ' '])),
   );
+}
+
+function age(at) {
+  return ['What you see is from ', moment(new Date(at).toISOString()), '. '];
 }
 
 function warning(kind, ...content) {

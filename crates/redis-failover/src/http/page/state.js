@@ -23,6 +23,8 @@ export const state = {
   lostAt: null,
   /** What it said, if it refused. */
   lostBecause: null,
+  /** Since when the groups are not updated because the tab was hidden. */
+  hiddenAt: null,
   /** Whether the groups were read. */
   isRead: false,
 };
