@@ -417,6 +417,19 @@ test('the browser asks for a login where it is needed', async () => {
   assert.deepEqual(page.faults, []);
 });
 
+test('a login that may only read, or is revoked, is told what to do', async () => {
+  const { master } = await rig.group(1);
+  const tokens = rig.path('readers');
+  await writeFile(tokens, 'wall t0ken-w\n');
+  const node = await rig.program([`-masters=${master.addr}`, `-read_tokens_file=${tokens}`, ...QUICK]);
+  const page = await rig.window({ httpCredentials: { username: 'wall', password: 't0ken-w' } });
+  await page.goto(`${node.url}#/groups/${master.addr}`);
+  await page.getByRole('button', { name: 'Fail over…' }).click();
+  await dialog(page).getByText('To log in as someone else').waitFor();
+  await writeFile(tokens, 'other t0ken-other\n');
+  await page.locator('.notice').getByText(/has sent no data .* Reason: .*\. Reload the page to log in again\. What/).waitFor();
+});
+
 test('a node that dies is said to be lost, and is back by itself', async () => {
   const group = await rig.group(1);
   const node = await guard({ queue: group });
@@ -424,12 +437,12 @@ test('a node that dies is said to be lost, and is back by itself', async () => {
   await page.goto(node.url);
   await row(page, 'queue').waitFor();
   await node.kill();
-  await page.getByRole('alert').getByText(`${node.addr} does not answer`).waitFor();
+  await page.getByRole('alert').getByText(`${node.addr} has not answered`).waitFor();
   assert.ok(await row(page, 'queue').isVisible(), 'what was known is still shown');
 
   await rig.program([`-masters=${group.master.addr}`, ...QUICK], node.addr);
   await row(page, group.master.addr).waitFor();
-  await page.getByRole('alert').getByText('does not answer').waitFor({ state: 'detached' });
+  await page.getByRole('alert').getByText('has not answered').waitFor({ state: 'detached' });
   assert.deepEqual(page.faults, []);
 });
 

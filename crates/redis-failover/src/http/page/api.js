@@ -83,7 +83,11 @@ async function ask(path, options) {
 /** A proxy in between may answer in a different format. */
 export function refusal(response, text) {
   try {
-    return new Refused(JSON.parse(text).error.message);
+    const { message } = JSON.parse(text).error;
+    if (response.status === 401) return new Refused(`${message}. Reload the page to log in again.`);
+    // A browser keeps a login until it is closed, and asks for no other one after a 403.
+    const isReader = response.status === 403 && message.includes('may only read');
+    return new Refused(isReader ? `${message}. To log in as someone else, open this page in a private window.` : message);
   } catch {
     const message = `The answer was ${response.status} ${response.statusText}.`;
     return response.status >= 500 ? new ProxyFailed(message) : new Refused(message);

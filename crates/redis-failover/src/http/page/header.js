@@ -46,11 +46,11 @@ function lost() {
   const others = state.members.filter((member) => member.http && member.id !== state.node);
   return warning(
     'error',
-    el('strong', {}, `${nodeName()} does not answer`),
+    el('strong', {}, `${nodeName()} ${state.lostBecause ? 'has sent no data' : 'has not answered'}`),
     // Screen readers must not read this every second.
     el('span', { 'aria-hidden': 'true' }, ' ', since(new Date(state.lostAt).toISOString())),
     '. ',
-    state.lostBecause && `${state.lostBecause} `,
+    state.lostBecause && `Reason: ${state.lostBecause.replace(/\.$/, '')}. `,
     state.groups.size > 0 && age(state.hiddenAt ?? state.lostAt),
     'Trying again.',
     others.length > 0 && el('span', {}, ' Other nodes: ', others.map(({ id, http }) => [el('a', { href: pageOf(http) }, id), ' '])),
