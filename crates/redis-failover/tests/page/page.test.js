@@ -301,6 +301,8 @@ test('a switchover by mouse, and one by keyboard alone', async () => {
   await press('Enter');
   await dialog(page).waitFor({ state: 'detached' });
   assert.equal(await masterOf(node, 'cache'), master.addr);
+  await page.locator('.history details[open]').getByText(`${replicas[0].addr} → ${master.addr}`).waitFor();
+  assert.equal(await page.locator('.history details[open]').count(), 1, 'only the newest change is open');
   assert.deepEqual(page.faults, []);
 });
 

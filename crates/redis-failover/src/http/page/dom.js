@@ -50,6 +50,8 @@ export function update(node, next) {
   for (const name of new Set([...node.getAttributeNames(), ...next.getAttributeNames()])) {
     // The user decides what is open.
     if (name === 'open' || node.getAttribute(name) === next.getAttribute(name)) continue;
+    // The page opens or closes an element only at the moment when its own choice changes.
+    if (name === 'data-open') node.open = next.open;
     // The policy of the page forbids the attribute, and allows this.
     if (name === 'style') node.style.cssText = next.style.cssText;
     else if (next.hasAttribute(name)) node.setAttribute(name, next.getAttribute(name));

@@ -56,7 +56,7 @@ function one(entry, isOfOne, isOpen) {
   const moved = CHANGES_OF_MASTER.includes(entry.kind) && entry.new_master && entry.new_master !== entry.old_master;
   return el(
     'details',
-    { open: isOpen },
+    { open: isOpen, 'data-open': isOpen },
     el(
       'summary',
       {},
