@@ -5,8 +5,8 @@ import { el, fill } from './dom.js';
 import { entries } from './history.js';
 import { openForget, openPause, openResume, openRule } from './operate.js';
 import { openFailover, openSwitchover } from './replace.js';
-import { look, replace, state } from './state.js';
-import { prose, since } from './times.js';
+import { look, now, replace, state } from './state.js';
+import { moment, prose, since } from './times.js';
 import { condition, conditionSince, sentence, spaced, stateOf } from './words.js';
 
 /** Offsets change all the time, and cause no events. */
@@ -68,7 +68,7 @@ export class Group {
     this.#findings = { busy: true };
     this.#draw();
     try {
-      this.#findings = { list: (await get(within(this.name, 'doctor'))).findings };
+      this.#findings = { list: (await get(within(this.name, 'doctor'))).findings, at: new Date(now()).toISOString() };
     } catch (error) {
       this.#findings = { error: error.message };
     }
@@ -112,7 +112,7 @@ export class Group {
         findings?.busy ? 'Examining …' : 'Examine now',
       ),
       findings?.error && el('p', { class: 'refused' }, findings.error),
-      findings?.list?.length === 0 && el('p', {}, 'Nothing was found.'),
+      findings?.list && el('p', {}, 'Examined at ', moment(findings.at), '.', findings.list.length === 0 && ' No problems were found.'),
       findings?.list && el('ul', { class: 'findings' }, findings.list.map(finding)),
     );
   }
@@ -192,7 +192,7 @@ function buttons(group, instance) {
 function future(group, instance) {
   const isHeldBack = isIdle(group) || hasNoQuorum(group) || group.diagnosis.not_acting_because;
   if (instance.addr === group.successor && !isHeldBack) return 'would take over now';
-  return instance.eligible ? 'could take over' : `would not take over: it ${instance.not_eligible_because}`;
+  return instance.eligible ? 'could take over' : prose(`would not take over: it ${instance.not_eligible_because}`);
 }
 
 /** What happens if the master dies now. */

@@ -7,7 +7,7 @@ import { sentence, spaced } from './words.js';
 
 const MINUTE_MS = 60_000;
 const ENDS = [
-  ['', 'when it is ended manually'],
+  ['', 'not automatically'],
   [15, 'in 15 minutes'],
   [60, 'in 1 hour'],
   [240, 'in 4 hours'],
