@@ -190,6 +190,24 @@ test('a plan is not carried out if the master changed before it was confirmed', 
   assert.equal(await masterOf(node, 'cache'), to);
 });
 
+test('a switchover keeps the replica that was shown, if it is still fit', async () => {
+  const { master, replicas } = await rig.group(2);
+  const node = await guard({ cache: { master } });
+  const prefer = async ({ port, addr }, priority) => {
+    await ask(port, `CONFIG SET replica-priority ${priority}`);
+    await until('it is the best', async () => (await api(node, 'v1/groups/cache')).group.successor === addr);
+  };
+  await prefer(replicas[0], 2);
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/cache`);
+  await page.getByRole('button', { name: 'Switch over…' }).click();
+  const act = dialog(page).getByRole('button', { name: `Switch over to ${replicas[0].addr}` });
+  await act.waitFor();
+  await prefer(replicas[1], 1);
+  await act.click();
+  await dialog(page).getByText(`Done: ${replicas[0].addr} is the master`).waitFor();
+});
+
 test('a failover asks again if its replica lost the link, but not if only amounts changed', async () => {
   const { master, replicas } = await rig.group(1);
   const [{ port, addr }] = replicas;

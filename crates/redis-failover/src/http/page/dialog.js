@@ -7,8 +7,8 @@ import { prose } from './times.js';
  * Opens a dialog.
  *
  * `plan()` returns `{ sentence, steps, warnings, verb, act }`, or throws the reason why the change is not possible. It is asked at
- * the start, whenever a field changes, and again on confirmation: another sentence or a new warning needs a new confirmation.
- * `act()` changes something and returns `{ sentence, warnings }` on how that ended.
+ * the start, whenever a field changes, and again with the plan that was confirmed: another sentence or a new warning then needs
+ * a new confirmation. `act()` changes something and returns `{ sentence, warnings }` on how that ended.
  */
 export function ask({ title, fields = [], plan }) {
   new Question(title, fields, plan).open();
@@ -21,7 +21,8 @@ class Question {
   #content = el('div', { class: 'plan', 'aria-live': 'polite' });
   #cancel = el('button', { type: 'button', onclick: () => this.#dialog.close() }, 'Cancel');
   // The second half of a double click must not confirm a plan that the first half brought up.
-  #act = el('button', { type: 'submit', class: 'primary', disabled: true, onclick: (event) => event.detail > 1 && event.preventDefault() }, '…');
+  #ignoreSecond = (event) => event.detail > 1 && event.preventDefault();
+  #act = el('button', { type: 'submit', class: 'primary', disabled: true, onclick: this.#ignoreSecond }, '…');
   #fields;
   #dialog;
 
@@ -60,7 +61,7 @@ class Question {
     let plan = null;
     let shown;
     try {
-      plan = await this.#plan();
+      plan = await this.#plan(confirmed);
       shown = described(plan);
     } catch (error) {
       shown = refused(error);
@@ -73,7 +74,10 @@ class Question {
     fill(this.#content, confirmed && el('p', {}, el('span', { class: 'mark warning' }), why), shown);
     this.#act.hidden = this.#act.disabled = plan === null;
     if (plan) this.#act.textContent = plan.verb;
-    if (confirmed) this.#cancel.focus();
+    if (confirmed) {
+      this.#cancel.focus();
+      this.#content.scrollIntoView();
+    }
     return null;
   }
 

@@ -9,7 +9,8 @@ export function openSwitchover(group) {
   ask({
     title: `Switch over ${group.name}`,
     fields: [to.field],
-    plan: () => prepare(group, 'switchover', to.value() ? { to: to.value() } : {}, 'Switch over'),
+    // Under load the best replica changes all the time. A switchover loses nothing, so the confirmed one only has to be fit.
+    plan: (confirmed) => prepare(group, 'switchover', { to: confirmed?.to ?? (to.value() || undefined) }, 'Switch over'),
   });
 }
 
@@ -33,6 +34,7 @@ async function prepare(group, kind, wish, verb) {
   const draft = await dryRun(path, wish);
   const to = draft.new_master;
   return {
+    to,
     sentence: `${to} becomes the master in place of ${draft.old_master}.`,
     steps: draft.plan,
     warnings: [...draft.warnings, ...unlinked((await get(within(group.name))).group, to)],
