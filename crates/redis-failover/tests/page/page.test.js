@@ -558,6 +558,8 @@ test('no replica is said to take over while the node does not act', async () => 
   await ask(replicas[0].port, 'ACL SETUSER default -replicaof -slaveof');
   await master.kill();
   const page = await rig.window();
+  // An answer about the cluster that has not come yet says nothing about the quorum.
+  await page.route('**/v1/cluster', () => {});
   await page.goto(`${node.url}#/groups/stuck`);
   const shown = await until('the node waits', async () => {
     const text = await page.locator('main').textContent();

@@ -123,7 +123,8 @@ function isIdle({ status }) {
 }
 
 function hasNoQuorum(group) {
-  return group.diagnosis.name === 'QuorumLost' || !state.leader;
+  // The groups may arrive before the first answer about the cluster.
+  return group.diagnosis.name === 'QuorumLost' || (state.node !== null && !state.leader);
 }
 
 function verdict(group) {
