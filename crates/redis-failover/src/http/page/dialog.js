@@ -86,6 +86,7 @@ class Question {
     const plan = this.#ready && (await this.#prepare(this.#ready));
     if (!plan) return;
     const { act, verb } = plan;
+    fill(this.#content, described(plan));
     this.#fields.disabled = true;
     this.#act.textContent = `${verb} …`;
     // A change that was sent cannot be cancelled.
