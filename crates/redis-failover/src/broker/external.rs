@@ -47,7 +47,7 @@ use crate::http_addr::HttpAddr;
 use crate::mutex::lock;
 
 pub(crate) use self::etcd::EtcdPlace;
-pub(crate) use self::migrate::RecordStore;
+pub(crate) use self::migrate::{FoundRecord, RecordStore};
 pub(crate) use self::zk_place::ZkPlace;
 
 /// Maximum number of events that wait for the driver.

@@ -15,6 +15,7 @@ const NAME: &str = "redis-failover";
 const BASH: &str = r#"
 _redis_failover_any_dashes() {
     local typed="$2"
+    [[ $3 == -[a-z]?* ]] && set -- "$1" "$2" "-$3"
     case "$typed" in
         --*) _redis__failover "$@" ;;
         -[a-z]*)

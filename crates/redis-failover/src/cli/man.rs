@@ -11,20 +11,17 @@ const COMMAND: &str = "command";
 pub(super) fn command() -> Command {
     Command::new("man")
         .about("Prints the manual page of the program or of a command, for man -l -")
-        .arg(Arg::new(COMMAND).value_name("COMMAND").help("the command"))
+        .arg(Arg::new(COMMAND).value_name("COMMAND").num_args(1..=2).help("the command"))
 }
 
 pub(super) fn read(matches: &ArgMatches, _: Environment<'_>) -> Result<Parsed, ConfigError> {
-    let mut program = program();
+    let mut page = program();
     // Names the page of a command after the program, too.
-    program.build();
-    let page = match matches.get_one::<String>(COMMAND) {
-        None => program,
-        Some(name) => match program.find_subcommand(name) {
-            Some(command) => command.clone(),
-            None => return Err(ConfigError::Usage(format!("there is no command {name}"))),
-        },
-    };
+    page.build();
+    for name in matches.get_many::<String>(COMMAND).into_iter().flatten() {
+        let unknown = || ConfigError::Usage(format!("there is no command {name}"));
+        page = page.find_subcommand(name).ok_or_else(unknown)?.clone();
+    }
     let mut text = Vec::new();
     Man::new(page)
         .render(&mut text)

@@ -13,7 +13,7 @@ use failover_core::record::{GroupEntry, Record, Status};
 use failover_core::time::Time;
 
 use super::{Environment, Parsed};
-use crate::broker::external::{EtcdPlace, RecordStore, StorePlace, ZkPlace};
+use crate::broker::external::{EtcdPlace, FoundRecord, RecordStore, StorePlace, ZkPlace};
 use crate::broker::raft;
 use crate::clock::Clock;
 use crate::config::{ConfigError, EtcdConfig, Origin, Password, SecretString, TlsConfig, ZkConfig};
@@ -227,8 +227,8 @@ impl BrokerUrl {
 
     async fn record(&self) -> Result<Record, String> {
         match self {
-            Self::External { place, .. } => {
-                Ok(RecordStore::open(place).await?.read().await?.record)
+            Self::External { place, base } => {
+                Ok(read_whole(&mut RecordStore::open(place).await?, base).await?.record)
             }
             Self::Raft { dir, addr } => raft::read_record(dir, addr).await,
         }
@@ -238,7 +238,7 @@ impl BrokerUrl {
         match self {
             Self::External { place, base } => {
                 let mut copy = RecordStore::open(place).await?;
-                let found = copy.read().await?;
+                let found = read_whole(&mut copy, base).await?;
                 if !found.record.is_empty() {
                     let count = found.record.len();
                     return Err(format!("{count} groups are there already, which would be lost"));
@@ -253,6 +253,18 @@ impl BrokerUrl {
             Self::Raft { dir, addr } => raft::write_record(dir, addr, record).await,
         }
     }
+}
+
+/// Reads a store, and refuses what an interrupted copy has left.
+async fn read_whole(store: &mut RecordStore, base: &str) -> Result<FoundRecord, String> {
+    let found = store.read().await?;
+    if found.is_unfinished {
+        let groups = counted(found.record.len(), "group");
+        return Err(format!(
+            "an earlier copy to it was interrupted after {groups}: remove {base} there, and copy again"
+        ));
+    }
+    Ok(found)
 }
 
 /// The files for TLS, which are in the environment as they are for a node.

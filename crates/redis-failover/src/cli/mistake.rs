@@ -21,7 +21,15 @@ pub(super) fn in_one_sentence(error: &clap::Error, of_command: Option<&Command>)
     }
     let given = text(error, ContextKind::InvalidSubcommand).unwrap_or(given);
     let is_unknown = matches!(kind, ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
+    if let Some(verb) = text(error, ContextKind::InvalidSubcommand)
+        && kind == ErrorKind::ArgumentConflict
+    {
+        return format!("write the flags after {verb}");
+    }
     match of_command {
+        Some(_) if is_unknown && given == "help" => {
+            return "there is no command \"help\"".to_owned();
+        }
         Some(command) if is_unknown => {
             let (command, takes) = (command.get_name(), accepted_args(command));
             return format!("unexpected argument \"{given}\": the command {command} takes {takes}");

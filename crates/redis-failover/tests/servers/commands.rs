@@ -411,6 +411,22 @@ fn top_shows_what_happens_and_gives_the_terminal_back() {
     assert!(refused.stderr.contains("top needs a terminal"), "{}", refused.stderr);
 }
 
+#[test]
+fn top_shows_a_failover_that_happened_while_its_node_was_hanging() {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let mut cluster = crate::common::together::guard(&group, &[]);
+    let leader = cluster.leader_of_all();
+    let nodes = [leader, (leader + 1) % 3].map(|node| cluster.node(node).http().to_string());
+    let terminal = Terminal::run(&format!("{} top", Daemon::binary().display()), &nodes.join(","));
+    terminal.wait_for("1 of 1 ready");
+    cluster.freeze(leader);
+    group.master.kill9();
+    wait_until("it shows the failover", PATIENCE * 3, || {
+        let shown = terminal.shown();
+        (shown.contains("has replaced") || shown.contains("is the master since")).then_some(())
+    });
+}
+
 /// It asks for the nodes every few seconds, which must not count as a sign of life of the stream.
 #[test]
 fn top_notices_that_its_events_have_stopped() {
@@ -452,6 +468,18 @@ fn bash_completes_commands_and_flags_with_one_dash_or_two() {
     assert_eq!(completed(&["redis-failover", "--mast"]), ["--masters", "--masters_state"]);
     assert_eq!(completed(&["redis-failover", "status", "--form"]), ["--format"]);
     assert_eq!(completed(&["redis-failover", "status", "--format", "j"]), ["json"]);
+    assert_eq!(completed(&["redis-failover", "status", "-format", "j"]), ["json"]);
+}
+
+#[test]
+fn words_in_the_wrong_order_are_explained() {
+    for (args, words) in [
+        (&["members", "--format=json", "remove", "a:1"][..], "write the flags after remove"),
+        (&["help", "status"], "no command \"help\"; see redis-failover status --help"),
+    ] {
+        let said = ends("127.0.0.1:1", args, 2).stderr;
+        assert!(said.contains(words), "{said}");
+    }
 }
 
 #[test]
@@ -462,5 +490,7 @@ fn the_manual_has_a_page_for_each_command() {
     }
     let page = Daemon::run(&["man", "switchover"], &[]).stdout;
     assert!(page.contains(".TH redis-failover-switchover") && page.contains("dry"), "{page}");
+    let page = Daemon::run(&["man", "members", "add"], &[]).stdout;
+    assert!(page.contains(".TH redis-failover-members-add"), "{page}");
     assert_eq!(Daemon::run(&["man", "swichover"], &[]).code(), 2);
 }

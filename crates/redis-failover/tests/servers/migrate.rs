@@ -2,9 +2,12 @@
 
 use crate::common;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::json;
+
 use common::store::on_each_external;
 use common::together::{guard_by, wait_until_settled};
-use common::{Agree, Cluster, Daemon, Group, PATIENCE, Server, ServerKind, wait_until};
+use common::{Agree, Cluster, Daemon, Group, PATIENCE, Server, ServerKind, Store, wait_until};
 
 /// The record as a broker's URL.
 fn url(cluster: &Cluster) -> String {
@@ -85,6 +88,28 @@ fn a_record_moves_from_broker_to_broker_while_groups_are_paused() {
         assert_eq!(back.node(0).history(&name), history);
         assert_eq!(back.node(0).group(&name).expect("it is there")["epoch"], 2);
     });
+}
+
+#[test]
+fn an_interrupted_copy_is_not_taken_for_a_whole_one() {
+    if !Agree::Etcd.is_there() {
+        return;
+    }
+    let group = Group::start(ServerKind::Redis, 1);
+    let old = guard_by(Agree::Etcd, &group, &[]);
+    assert_eq!(old.node(0).post("/v1/pause", "").status, 200);
+    let mut new = Cluster::plan_by(Agree::Etcd, 1);
+    assert_eq!(migrate(&url(&old), &url(&new)).0, 0);
+    let written_last = format!("{}/groups", new.setting("-etcd_prefix").expect("it was set"));
+    let key = json!({ "key": BASE64_STANDARD.encode(written_last) });
+    assert_eq!(Store::shared(Agree::Etcd).ask("/v3/kv/deleterange", &key)["deleted"], "1");
+
+    for (from, to) in [(&old, &new), (&new, &Cluster::plan(1))] {
+        let (code, said) = migrate(&url(from), &url(to));
+        assert!(code == 1 && said.contains("was interrupted after 1 group: remove"), "{said}");
+    }
+    new.start_all();
+    new.node(0).wait_for_log("groups may be missing", PATIENCE);
 }
 
 #[test]

@@ -167,6 +167,11 @@ impl StoredGroups {
         self.own.retain(|_, own| *own > index);
     }
 
+    /// Whether groups are stored without the marker, which is written last.
+    pub(super) fn is_unfinished_copy(&self) -> bool {
+        !self.is_marked && self.seen.values().any(|group| group.entry.is_some())
+    }
+
     /// The number of groups on this node, if the store shows no sign that it ever had a record: it lost its data.
     pub(super) fn lost_group_count(&self) -> Option<usize> {
         let sent = self.sent.as_ref().map_or(0, Record::len);

@@ -25,6 +25,8 @@ pub(crate) struct RecordStore {
 /// The content of a store.
 pub(crate) struct FoundRecord {
     pub(crate) record: Record,
+    /// Whether it is only a part, left by an interrupted copy.
+    pub(crate) is_unfinished: bool,
     /// The nodes that are running now.
     pub(crate) nodes: Vec<NodeId>,
 }
@@ -65,7 +67,11 @@ impl RecordStore {
                 | ParsedPath::Other => {}
             }
         }
-        Ok(FoundRecord { record: groups.record(), nodes })
+        Ok(FoundRecord {
+            record: groups.record(),
+            is_unfinished: groups.is_unfinished_copy(),
+            nodes,
+        })
     }
 
     /// Writes a record to an empty place.

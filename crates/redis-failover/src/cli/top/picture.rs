@@ -64,6 +64,7 @@ impl Picture {
             ScreenUpdate::Event(ServerSentEvent { kind, data }) if kind != "change" => {
                 if let Ok(ShownGroups { groups }) = serde_json::from_str(&data) {
                     if kind == "snapshot" {
+                        groups.iter().for_each(|group| self.note_missed_failover(group));
                         self.groups.clear();
                     }
                     self.groups.extend(groups.into_iter().map(|group| (group.name.clone(), group)));
@@ -75,6 +76,22 @@ impl Picture {
                 }
             }
         }
+    }
+
+    /// Events are missed while `top` changes to another node.
+    fn note_missed_failover(&mut self, group: &ShownGroup) {
+        let ShownGroup { name, master, .. } = group;
+        if let Some(old) = self.groups.get(name).filter(|old| old.master != *master) {
+            let sentence =
+                format!("{master} has replaced {}; see redis-failover history", old.master);
+            let (at, name, group) = (self.now(), name.clone(), Some(group.clone()));
+            self.apply_change(ShownChange { at, name, sentence, group });
+        }
+    }
+
+    /// The time by the clock of the node.
+    fn now(&self) -> Time {
+        self.cluster.as_of + self.cluster_at.elapsed()
     }
 
     fn apply_change(&mut self, mut change: ShownChange) {
@@ -118,7 +135,7 @@ impl Picture {
     }
 
     fn group_lines(&self, room: usize, output: &Output) -> Vec<String> {
-        let now = self.cluster.as_of + self.cluster_at.elapsed();
+        let now = self.now();
         let mut groups: Vec<&ShownGroup> = self.groups.values().collect();
         groups.sort_by_cached_key(|group| GroupHealth::of(group));
         let mut heading = vec![" "];

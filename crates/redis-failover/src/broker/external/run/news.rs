@@ -79,6 +79,13 @@ impl ExternalBroker {
         }
         if is_whole {
             self.log_reverted(&lasting.groups);
+            if lasting.groups.is_unfinished_copy() {
+                let (_, root) = self.0.settings.place.root();
+                tracing::error!(
+                    "groups may be missing, because a copy to {root} was interrupted: stop the nodes, remove {root}, and run \
+                     migrate again"
+                );
+            }
         }
         lasting.groups.mark_read_up_to(index);
         let events = lasting.groups.take_events();
