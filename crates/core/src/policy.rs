@@ -257,7 +257,8 @@ impl Policy {
         }
         if self.crash_down_time > self.max_down_time {
             return Err(format!(
-                "crash_down_time ({} s) must not be longer than max_down_time ({} s): a refusal proves more than silence",
+                "crash_down_time ({} s) must not be longer than max_down_time ({} s): a refused connection is stronger \
+                 evidence than no reply",
                 self.crash_down_time.as_secs_f64(),
                 self.max_down_time.as_secs_f64()
             ));

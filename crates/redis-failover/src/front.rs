@@ -96,7 +96,8 @@ impl RouteUpdater {
                 self.update(RoutedGroup::from(&*view));
             } else if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
                 tracing::warn!(
-                    "this node knows no group named {group}, so its front learns of no master: check the name, and whether a node leads"
+                    "this node knows no group named {group}, so its front has no master to route to: check the name, and \
+                     whether a node leads"
                 );
             }
             if let Ok(None) = timeout(POLL_INTERVAL, feed.next()).await {

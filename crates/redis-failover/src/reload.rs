@@ -205,7 +205,7 @@ impl ReloaderInner {
         self.apply(translated).await;
         if catch_unwind(AssertUnwindSafe(|| (callbacks.on_reloaded)(&next))).is_err() {
             tracing::error!(
-                "the new settings are in force, but the host panicked when it received them"
+                "the new settings are in force, but the program that embeds the library panicked when it received them"
             );
         }
         warn_of_other_names(next.groups.clone(), &self.published);

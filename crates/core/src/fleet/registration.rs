@@ -122,7 +122,7 @@ impl Fleet {
             RefusalCode::Refused,
             format!(
                 "{} new {groups} would need connections to {wanted} instances (a master and at least one replica each), \
-                 beside the {kept} that this node has to hold already, and it can hold {}: {}; nothing was added",
+                 in addition to the {kept} that this node already needs, but its limit is {}: {}; nothing was added",
                 new.len(),
                 room.instances_max,
                 room.why

@@ -24,9 +24,9 @@ impl See<'_> {
         }
         let (master, keys) = (&self.record.master, self.keys_at_risk(addr)?);
         Some(format!(
-            "{addr} has {}, but {master}, the recorded master, was never seen with more than {}: it is not told to follow, \
-             which would delete its data. Keep them with a forced failover to it, or give them up by pointing it at {master} \
-             or forgetting it. {}",
+            "{addr} has {}, but {master}, the recorded master, was never seen with more than {}: it is not made a replica, \
+             because that would delete its data. Keep the data with a forced failover to it, or discard the data by pointing \
+             it at {master} or forgetting it. {}",
             self.manners().amount(keys),
             self.keys_of_master()?.most,
             self.describe_end_of_protection(keys)
@@ -38,7 +38,7 @@ impl See<'_> {
     pub(super) fn describe_end_of_protection(&self, keys: u64) -> String {
         let (master, half) = (&self.record.master, self.manners().amount(keys / EMPTY_SHARE));
         format!(
-            "Decide soon, or pause the group: it will be told to follow when {master} has {half}"
+            "Decide soon, or pause the group: this server will be made a replica, and lose its data, when {master} has {half}"
         )
     }
 

@@ -135,7 +135,10 @@ impl See<'_> {
     fn describe_healthy(&self, watch: &Watch) -> String {
         let master = &self.record.master;
         if let Some(since) = watch.trouble_since() {
-            return format!("the master {master} has been in doubt for {}", ago(self.now, since));
+            return format!(
+                "the master {master} has been suspected to be down for {}",
+                ago(self.now, since)
+            );
         }
         let mut reason = match self.linked() {
             0 => format!(

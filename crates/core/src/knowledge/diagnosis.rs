@@ -129,8 +129,8 @@ impl Diagnosis {
                 Some("the master is alive, and has max_down_time to load its data")
             }
             Self::MasterBusy => Some(
-                "the master is alive: a failover would lose what its script writes; SCRIPT KILL ends a script that has only \
-                 read",
+                "the master is alive: if a script blocks it, a failover would lose what the script writes; SCRIPT KILL ends a script \
+                 that has not written yet",
             ),
             Self::MasterMisconfigured => {
                 Some("the master is alive and has all data: remove the cause that the reason names")

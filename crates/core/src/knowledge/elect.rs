@@ -129,7 +129,7 @@ impl<'a> Eligible<'a> {
         let behind = counted(behind, unit);
         format!(
             "{} is promoted instead of {}, which has the better priority ({} against {}) or is preferred, but is {behind} \
-             behind and would lose them",
+             behind, so promoting it would lose data",
             self.addr, first.addr, first.priority, self.priority
         )
     }

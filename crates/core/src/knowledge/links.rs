@@ -176,7 +176,7 @@ impl See<'_> {
         };
         let ((addr, _), master) = (self.others().find(is_stuck)?, &self.record.master);
         Some(format!(
-            "{addr} gets no link to the new master {master}: check its masterauth, its log, and the network between them"
+            "{addr} cannot establish a link to the new master {master}: check its masterauth, its log, and the network between them"
         ))
     }
 }

@@ -113,7 +113,7 @@ impl SecondMaster {
     /// How many bytes it accepted up to its last offset as a master, or why that is unknown.
     fn bytes(&self, last_offset: Option<u64>) -> Result<u64, &'static str> {
         if !self.counts {
-            return Err("a master without a replica does not count them");
+            return Err("a master without a replica does not count its writes");
         }
         let taken = last_offset.and_then(|offset| offset.checked_sub(self.offset));
         let taken = taken.ok_or("its last offset as a master could not be read")?;
@@ -180,7 +180,7 @@ impl SecondMaster {
                 format!("it accepted writes for at least {seen:.1} ms and at most {:.1} ms", ms(at))
             }
             (Onset::Silent, Some(at)) => format!(
-                "it accepted writes for {seen:.1} ms, and perhaps in the {:.0} ms in which this node did not hear it",
+                "it accepted writes for {seen:.1} ms, and perhaps in the {:.0} ms in which it did not answer this node",
                 ms(at)
             ),
             (Onset::Started | Onset::Silent | Onset::Standing | Onset::Found, _) => {

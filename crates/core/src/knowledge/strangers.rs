@@ -100,9 +100,9 @@ impl See<'_> {
             let (keys, most) =
                 self.holds_more_than_ever(addr).filter(|_| !self.is_counted_after_master(addr))?;
             return Some(format!(
-                "{addr} was a master of this group and has {keys} {holds} now, but there were never more than {most}: \
+                "{addr} was a master of this group and has {keys} {holds} now, but the group never had more than {most}: \
                  following {master} would delete its data. Forget it if it is a different server now. If not, keep its \
-                 data with a forced failover to it, or point it at {master} to drop them. {deadline}",
+                 data with a forced failover to it, or point it at {master} to drop that data. {deadline}",
                 holds = manners.holds,
                 deadline = self.describe_end_of_protection(keys)
             ));

@@ -363,7 +363,9 @@ impl Progress {
 fn reason_to_stop(see: &See<'_>) -> Option<String> {
     let master = &see.record.master;
     if see.watches.is_down(master) && see.reached_by(master).is_none() {
-        return Some("the leader lost the new master while its replicas were repointed".to_owned());
+        return Some(
+            "the leader saw the new master go down while its replicas were repointed".to_owned(),
+        );
     }
     // Only a repair undoes a promotion by hand, and it must not wait for a slow link.
     let has_left = |(addr, watch): &(&Addr, &Watch)| {

@@ -93,12 +93,14 @@ impl OpenRequest {
                         .map(Duration::as_millis);
                 Err((
                     RefusalCode::Refused,
-                    format!("a switchover may take {min} to {max} ms, and not {ms}"),
+                    format!("the timeout of a switchover must be {min} to {max} ms, not {ms}"),
                 ))
             }
             ChangeKind::Switchover { timeout } if timeout <= see.policy.command_timeout => {
                 let ms = see.policy.command_timeout.as_millis();
-                let why = format!("a switchover needs more than {ms} ms (command_timeout_ms)");
+                let why = format!(
+                    "the timeout of a switchover must be more than {ms} ms (command_timeout_ms)"
+                );
                 Err((RefusalCode::Refused, why))
             }
             ChangeKind::Switchover { .. } | ChangeKind::Failover { .. } => Ok(()),

@@ -96,7 +96,8 @@ fn the_warning_does_not_say_that_a_setting_remains_as_it_was_before() {
     desk.kill(3);
     assert_eq!(desk.ask(Request::Remove(vec![addr(1).to_string()])), Answer::Done);
     desk.pass(12_000);
-    let is_vague = |told: &String| told.contains("remains what the program set it to, and was 0");
+    let is_vague =
+        |told: &String| told.contains("remains at the value that redis-failover set, and was 0");
     assert!(desk.told.iter().any(is_vague), "{:?}", desk.told);
 }
 

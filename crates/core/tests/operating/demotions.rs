@@ -106,7 +106,7 @@ fn a_master_without_writes_before_its_demotion_lost_nothing() {
 #[test]
 fn lost_writes_are_unknown_if_bytes_are_not_counted_or_the_start_was_missed() {
     for (counts, seen, why) in [
-        (false, true, "a master without a replica does not count them"),
+        (false, true, "a master without a replica does not count its writes"),
         (true, false, "it may have accepted some before this node saw it as a master"),
     ] {
         let mut desk = Desk::new();

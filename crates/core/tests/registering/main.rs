@@ -201,8 +201,8 @@ fn groups_beyond_the_instance_limit_are_refused_with_a_reason() {
         panic!("it does not fit");
     };
     assert!(message.starts_with("1 new group would need connections to 2 instances"), "{message}");
-    assert!(message.contains("beside the 7 that this node has to hold already"), "{message}");
-    assert!(message.contains("it can hold 7: somebody must raise something"), "{message}");
+    assert!(message.contains("in addition to the 7 that this node already needs"), "{message}");
+    assert!(message.contains("its limit is 7: somebody must raise something"), "{message}");
     assert_eq!(desk.fleet.record().len(), 3, "nothing was added");
     assert_eq!(desk.ask(Request::Add(specs(&[2, 12]))), Answer::Done, "they are there already");
     assert_eq!(desk.ask(Request::Replace(specs(&[1, 13]))), Answer::Done, "two go and one comes");

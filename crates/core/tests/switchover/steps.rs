@@ -183,7 +183,10 @@ fn the_answer_says_when_the_new_master_died_before_the_change_ended() {
     desk.kill(REPLICA);
     desk.pass(100);
     let warnings = desk.replaced().warnings;
-    assert_eq!(warnings, ["the leader lost the new master while its replicas were repointed"]);
+    assert_eq!(
+        warnings,
+        ["the leader saw the new master go down while its replicas were repointed"]
+    );
 }
 
 #[test]

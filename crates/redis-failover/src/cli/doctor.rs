@@ -30,8 +30,8 @@ const GROUPS_AT_ONCE_MAX: usize = 4;
 const AFTER_HELP: &str = "\
 Without GROUP, which is a name or the address of a master, all groups are examined. A node reports what it
 sees itself: if the nodes are in different networks, ask each of them.
-Exit status: 0 only notes (info) were found, 1 the node could not be asked, 2 bad flag, 3 something
-was found.";
+Exit status: 0 only notes (info) were found, 1 the node could not be asked or refused (unknown group, bad token),
+2 bad flag, 3 something was found.";
 
 pub(super) fn command() -> Command {
     Command::new("doctor")

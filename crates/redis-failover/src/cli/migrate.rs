@@ -114,7 +114,7 @@ impl Migrate {
         }
         if let BrokerUrl::Raft { .. } = to {
             say(
-                "Start this node before the other new ones: without it, they would found a second cluster.",
+                "Start this node before the other new ones: without it, they would form a second cluster.",
             );
         }
         Ok(())

@@ -51,7 +51,10 @@ async fn resume(
     let is_needless = !groups.iter().any(|group| is_paused_or_halted(&group));
     let mut steps: Vec<String> =
         groups.iter().filter(is_paused_or_halted).take(operate::NAMED_MAX).map(why).collect();
-    steps.push("a dead master is replaced again, at once if it is dead now".to_owned());
+    steps.push(
+        "automatic failover is enabled again; if the master is dead now, it is replaced at once"
+            .to_owned(),
+    );
     let warnings = groups.iter().filter(is_paused_or_halted).flat_map(second_masters);
     let warnings = warnings.take(operate::NAMED_MAX).collect();
     let change = ChangeRequest { method: Method::POST, path, body: None };

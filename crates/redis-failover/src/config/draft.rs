@@ -128,7 +128,7 @@ impl Draft {
         self.config.broker = kind;
         if let Some((_, other, other_key)) = given.next() {
             let message = format!(
-                "{key} and {other_key} are both given, but no broker is chosen between \"{kind}\" and \"{other}\""
+                "{key} and {other_key} are both given, but broker is not set: set it to \"{kind}\" or \"{other}\""
             );
             return Err(match self.origins.get(other_key) {
                 Some(origin) => origin.error(message),

@@ -157,7 +157,7 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
                 ("last", AcrossLocations::Last),
             ])))),
         Setting::new("fencing", "CHOICE",
-            "none, or min-replicas: old masters take no writes [default: none]",
+            "none, or min-replicas: limits writes to old masters [default: none]",
             Set::Policy(|policy, value| store(&mut policy.fencing, value.choice(&[
                 ("none", Fencing::None), ("min-replicas", Fencing::MinReplicas),
             ])))),
@@ -183,7 +183,7 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
         Setting::new("script_timeout", "S", "how long a script may run [default: 60]",
             Set::Config(|config, value| store(&mut config.script_limits.timeout, value.seconds()))),
         Setting::new("script_retry_delay", "S",
-            "the first pause until a failed script is run again [default: 30]",
+            "delay before the first retry of a failed script [default: 30]",
             Set::Config(|config, value| {
                 store(&mut config.script_limits.retry_delay, value.seconds())
             })),

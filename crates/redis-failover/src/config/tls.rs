@@ -36,7 +36,7 @@ impl Config {
         let is_unused =
             self.tls.cert_file.is_some() && !self.listeners().any(|(_, addr)| addr.is_tls());
         is_unused.then(|| {
-            "tls_cert_file is not used, and clients connect without TLS: write tls:// before addr or sentinel_addr"
+            "tls_cert_file is not used, and clients connect without TLS: start the value of addr or sentinel_addr with tls://"
                 .to_owned()
         })
     }

@@ -56,7 +56,7 @@ impl Driver {
         let unreached: Vec<NodeId> = external.unreached().into_keys().collect();
         if self.fleet.needs_votes_of(&unreached) {
             let names = unreached.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-            self.give_way(turns, &format!("this one has no quorum: it cannot reach {names}"));
+            self.give_way(turns, &format!("this node has no quorum: it cannot reach {names}"));
         }
     }
 
@@ -66,7 +66,7 @@ impl Driver {
         if now >= turns.next_at && self.fleet.misses_death(now, group) {
             self.give_way(
                 turns,
-                &format!("the master of {group} has failed, and refuses the login of this one"),
+                &format!("the master of {group} has failed, and refuses the login of this node"),
             );
         }
     }

@@ -98,7 +98,7 @@ fn capacity_problem(published: &Published) -> Option<String> {
     let instances = published.instance_count();
     (instances > room.instances_max).then(|| {
         format!(
-            "this node cannot watch all of the {instances} instances, because it can hold {}: {}",
+            "this node cannot watch all of the {instances} instances, because it can connect to only {}: {}",
             room.instances_max, room.why
         )
     })

@@ -138,7 +138,7 @@ fn wrong_process(
         && mark.is_blocked()
     {
         return Some(
-            "it has not answered the script that identifies it, so it cannot be told from the master, and its data were not \
+            "it has not answered the script that identifies it, so it cannot be distinguished from the master, and its data were not \
              replaced; if another script blocks it and does not end, restart it",
         );
     }

@@ -344,7 +344,8 @@ fn groups_that_need_more_descriptors_than_there_are_are_refused_in_words() {
     assert_eq!(daemon.post("/master", &format!("masters={}", masters(96))).status, 200);
     let refused = daemon.post("/master", "masters=127.9.9.97:9");
     assert_eq!((refused.status, refused.error_code()), (409, Some("refused")), "{}", refused.body);
-    for words in ["would need connections to 2 instances", "beside the 192", "LimitNOFILE"] {
+    for words in ["would need connections to 2 instances", "in addition to the 192", "LimitNOFILE"]
+    {
         assert!(refused.body.contains(words), "{words}: {}", refused.body);
     }
     assert_eq!(names(&daemon).len(), 96);

@@ -141,7 +141,8 @@ fn a_group_that_hangs_does_not_delay_another() {
         wait_until("a question is open", PATIENCE, || {
             let view = daemon.group(&first).expect("it is guarded");
             let reason = view["diagnosis"]["reason"].as_str().unwrap_or_default();
-            (reason.contains("in doubt") || view["diagnosis"]["name"] != "Healthy").then_some(())
+            (reason.contains("suspected to be down") || view["diagnosis"]["name"] != "Healthy")
+                .then_some(())
         });
         let killed_at = killed.master.kill9();
         let gap = writer.wait_for_gap(killed_at, &second, PATIENCE);

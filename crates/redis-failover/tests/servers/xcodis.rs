@@ -410,7 +410,7 @@ fn a_lock_whose_owner_is_alive_is_waited_for() {
     let (lock, living) = tree.locked_by(4711, true);
     group.master.kill9();
     assert_eq!(wait_for_failover(&daemon, &old)["outcome"], "done", "Redis waits for nobody");
-    wait_for_error(&daemon, "other.example-4711 (\"slot range-set\") has the lock of xcodis");
+    wait_for_error(&daemon, "other.example-4711 (\"slot range-set\") has held the lock of xcodis");
     assert_eq!(tree.kind(1, &old).as_deref(), Some("master"), "nothing is done without the lock");
     // The program holds one place in the lock's queue at a time, and leaves none behind.
     assert!(tree.children("LOCK").len() <= 2);

@@ -56,7 +56,7 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     judge_failed_load(contest, addr, facts)?;
     if !contest.is_parted(addr, facts) && !is_being_promoted(contest, addr, facts) {
         judge_history(contest, facts).map_err(|why| match is_emptied(contest, addr) {
-            true => format!("{why}, and far less data than another replica"),
+            true => format!("{why}, and has far less data than another replica"),
             false => why,
         })?;
     }

@@ -59,7 +59,7 @@ impl Fences {
             let fence = see.watches.facts(addr).and_then(|facts| facts.fence);
             // A command to set it may have arrived after the last reading.
             let fence = fence.filter(|fence| fence.set != fenced.former);
-            let stays = fence.map_or("what the program set it to".to_owned(), |fence| {
+            let stays = fence.map_or("at the value that redis-failover set".to_owned(), |fence| {
                 fence.set.to_write.to_string()
             });
             let sentence = format!(

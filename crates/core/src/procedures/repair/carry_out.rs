@@ -39,7 +39,7 @@ impl Repair {
         let see = plan.see;
         if see.sees_dead().is_some() && !see.serves(&see.record.master) {
             // A dead master is replaced first: no instance is pointed at it.
-            return Err("the leader lost the recorded master".to_owned());
+            return Err("the leader sees the recorded master down".to_owned());
         }
         let replaced = || format!("{target} was restarted or replaced since this was decided");
         if let Some(Awaited { deadline, unknown_at }) = self.sent {

@@ -147,7 +147,7 @@ fn adopt_successor(plan: &mut Plan<'_>, since: Time, what: &str) -> Result<(), S
         Adoption::None => Ok(()),
         Adoption::Asking => Err(format!("{what}; asking every instance for its role and its data")),
         Adoption::Outweighed { by, keys } => Err(format!(
-            "{what}, which has much less data than {by} with {}: choose the master with a failover",
+            "{what}, which has much less data than {by} ({}): choose the master with a failover",
             see.manners().amount(keys)
         )),
         Adoption::Found(manual) => {

@@ -39,7 +39,10 @@ fn the_diagnosis_says_when_the_protection_of_an_old_master_with_more_data_ends()
     desk.server(2).keys = 2_499;
     desk.pass(60_000);
     let why = why(&desk);
-    assert!(why.ends_with("will be told to follow when 127.0.0.1:2 has 2500 keys"), "{why}");
+    assert!(
+        why.ends_with("will be made a replica, and lose its data, when 127.0.0.1:2 has 2500 keys"),
+        "{why}"
+    );
     assert_eq!(desk.servers[&1].follows, None);
     desk.server(2).keys = 2_500;
     desk.pass(3_000);

@@ -159,7 +159,7 @@ impl<'a> Newcomer<'a> {
             }
         }
         if reasons.is_empty() {
-            reasons.push(format!("{lowest}, the lowest address, must found it"));
+            reasons.push(format!("{lowest}, the lowest address, must create it"));
         }
         Some(format!(
             "this node has no stored data, and the cluster of {} has not been founded yet; that needs a majority of its \

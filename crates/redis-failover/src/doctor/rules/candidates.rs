@@ -211,7 +211,10 @@ pub(super) fn unmonitored(case: &Case<'_>) -> Vec<Finding> {
             Code::ChainedReplica,
             Some(addr),
             format!("a server that is not monitored follows the replica {addr}, so it cannot take over from {master}"),
-            format!("if it should, find it with {}, and make it follow {master}", cli(addr, "INFO replication")),
+            format!(
+                "if that server should be able to take over, find it with {}, and make it follow {master}",
+                cli(addr, "INFO replication")
+            ),
         ))
     })
 }

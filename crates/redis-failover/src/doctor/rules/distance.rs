@@ -17,7 +17,7 @@ pub(super) fn servers(case: &Case<'_>) -> Vec<Finding> {
             return None;
         }
         let message = format!(
-            "{addr} takes {} ms to answer, which is too long for commands that have {} ms: {means}",
+            "{addr} takes {} ms to answer, which is too long for the command timeout of {} ms: {means}",
             answers.round_trip.as_millis(),
             timeout.as_millis()
         );

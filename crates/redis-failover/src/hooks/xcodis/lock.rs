@@ -136,7 +136,7 @@ impl Lock {
             let Some(holder) = holder else { continue };
             if Instant::now() >= deadline {
                 return Err(format!(
-                    "{holder} has the lock of xcodis ({locks}/{}) for longer than {} s",
+                    "{holder} has held the lock of xcodis ({locks}/{}) for longer than {} s",
                     queue[0],
                     limit.as_secs_f64()
                 ));

@@ -135,7 +135,7 @@ impl<'a> ReplicationFields<'a> {
         if self.master_failover_state != Some("waiting-for-sync") {
             return Health::Fine;
         }
-        let why = "its own FAILOVER command has paused them, and waits for a replica; FAILOVER ABORT ends that";
+        let why = "its own FAILOVER command has paused writes, and is waiting for a replica; FAILOVER ABORT ends that";
         Health::Misconfigured(why.to_owned())
     }
 

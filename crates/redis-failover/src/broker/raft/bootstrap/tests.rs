@@ -126,7 +126,7 @@ fn a_waiting_node_says_what_it_waits_for() {
     assert!(why.contains("10.0.0.1:1 has 10.0.0.1:1, 10.0.0.1:2 for its raft_cluster"), "{why}");
     assert!(why.contains("10.0.0.1:3 does not answer (no route)"), "{why}");
     let why = waits_for(&[(1, fresh(1)), (3, fresh(3))], 3000);
-    assert!(why.contains("10.0.0.1:1, the lowest address, must found it"), "{why}");
+    assert!(why.contains("10.0.0.1:1, the lowest address, must create it"), "{why}");
     let why = waits_for(&[(1, member(&[(1, 1), (3, 3)], &[])), (3, fresh(3))], 3000);
     assert!(why.contains("has not started: start 10.0.0.1:1, 10.0.0.1:3"), "{why}");
 }
