@@ -162,3 +162,27 @@ fn a_replica_that_was_seen_copying_long_ago_is_asked_again_before_one_with_less_
         assert_eq!(desk.master(), 2, "after {pause_ms} ms");
     }
 }
+
+/// A copy from a hung master goes on for a minute, and each answer of that replica is old when it arrives.
+#[test]
+fn a_distant_replica_that_copies_does_not_hold_up_a_failover() {
+    for (round_trip_ms, offset) in [(80, 100), (80, 101), (150, 101), (300, 101)] {
+        let check_interval = Duration::from_millis(100);
+        let mut desk = Desk::with(Policy { check_interval, ..Desk::new().policy });
+        let distant = desk.server(3);
+        (distant.broken, distant.is_copying, distant.offset) = (true, true, offset);
+        desk.hang(3);
+        for ms in (0..6_000).step_by(10) {
+            if ms == 3_000 {
+                desk.hang(1);
+            }
+            desk.pass(10);
+            let round_trip = Duration::from_millis(round_trip_ms);
+            if desk.unanswered.get(&3).is_some_and(|(_, at)| *at + round_trip <= desk.now) {
+                let facts = desk.facts(3);
+                desk.answer_late(3, facts);
+            }
+        }
+        assert_eq!(desk.master(), 2, "{round_trip_ms} ms, offset {offset}: {}", why(&desk));
+    }
+}

@@ -21,7 +21,7 @@ pub(super) fn recheck(
         return Some("asking the master whether it is still loading its data");
     }
     if seen.death != Death::Emptied
-        && let Some(until) = recheck_copies(plan, election)
+        && let Some(until) = recheck_copies(plan, seen, election)
     {
         plan.wake_at(until);
         return Some("asking the replicas of the master how much data they have");
@@ -53,13 +53,14 @@ fn recheck_loading(plan: &mut Plan<'_>) -> bool {
 /// This matters for an instance with more data than the candidate that was not asked since the master was found dead, or not
 /// recently: a copy ends with its master, and leaves the data from before. It also matters for one that was read before the quorum
 /// agreed, because data that a hung master had sent still arrives.
-fn recheck_copies(plan: &mut Plan<'_>, election: &Election) -> Option<Time> {
+fn recheck_copies(plan: &mut Plan<'_>, seen: SeenDeath, election: &Election) -> Option<Time> {
     let see = plan.see;
     let chosen =
         election.ranking.iter().find(|place| Some(&place.addr) == election.chosen.as_ref())?;
-    let refused = see.master_refused_since();
-    let found_dead = refused.or(see.watches.facts(&chosen.addr).map(|facts| facts.asked_at))?;
     let timeout = see.policy.corroboration_timeout;
+    // Without the limit, a distant replica could never catch up with the readings of a near candidate.
+    let chosen_at = see.watches.facts(&chosen.addr).map(|it| it.asked_at.min(seen.down + timeout));
+    let found_dead = see.master_refused_since().or(chosen_at)?;
     let mut waits = None;
     for (addr, watch) in see.watches.iter() {
         let Some(facts) = watch.current().filter(|facts| facts.is_syncing()) else { continue };
@@ -69,7 +70,7 @@ fn recheck_copies(plan: &mut Plan<'_>, election: &Election) -> Option<Time> {
             // Its time to answer begins with the question. There may have been no candidate, and so no question, until now.
             let waits_since = watch.waits_since().unwrap_or(see.now).max(found_dead);
             (asked_at.max(found_dead) + LATER, waits_since + timeout)
-        } else if see.now >= asked_at + timeout / 4 {
+        } else if see.now >= asked_at + watch.usual_answer_within(&see.policy) / 4 {
             (asked_at + timeout / 4, asked_at + timeout * 2)
         } else {
             continue;
