@@ -105,7 +105,7 @@ impl Log {
                 // This line may be lost too. It is then repeated, so it has the total.
                 if lost[1] > told[1] {
                     tracing::warn!(
-                        "{} lines of this log were lost since the start: log_file could not be written",
+                        "{} lines of this log were lost since the start: it could not be written",
                         lost[1]
                     );
                 }
@@ -137,13 +137,14 @@ pub(crate) fn start(config: &Config) -> Result<Log, String> {
         Some(_) | None => None,
     };
     let is_journal = config.log_file.is_none() && stderr_is_journal();
-    let unwritten_lines = Arc::<AtomicUsize>::default();
     let (output, has_colours): (Box<dyn Write + Send>, bool) = match &config.log_file {
-        Some(path) => (Box::new(LogFile::open(path, Arc::clone(&unwritten_lines))?), false),
+        Some(path) => (Box::new(LogFile::open(path)?), false),
         None => (Box::new(io::stderr()), io::stderr().is_terminal()),
     };
     // Lines that wait together are written at once: there are many when the masters of a hundred groups die together.
-    let lines = in_thread(Box::new(BufWriter::new(output)));
+    let output = CountingLosses { output: BufWriter::new(output), lost_lines: Arc::default() };
+    let unwritten_lines = Arc::clone(&output.lost_lines);
+    let lines = in_thread(Box::new(output));
     let unread_lines = lines.error_counter();
     let own = fmt::layer().with_writer(lines).with_target(false).with_ansi(has_colours);
     let own = match config.log.format {
@@ -216,15 +217,31 @@ where
     fmt::layer().with_writer(Mutex::new(file)).with_ansi(false).with_filter(filter)
 }
 
-/// The log file of the program. It is opened for each write, as Redis does, so that it can be moved at any time.
-struct LogFile {
-    path: PathBuf,
+/// Counts the lines that cannot be written. A few wait in the buffer for the next attempt.
+struct CountingLosses<W: Write> {
+    output: BufWriter<W>,
     lost_lines: Arc<AtomicUsize>,
 }
 
+impl<W: Write> Write for CountingLosses<W> {
+    /// Receives one line at a time.
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.output.write(line).inspect_err(|_| {
+            self.lost_lines.fetch_add(1, Ordering::Relaxed);
+        })
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
+    }
+}
+
+/// The log file of the program. It is opened for each write, as Redis does, so that it can be moved at any time.
+struct LogFile(PathBuf);
+
 impl LogFile {
-    fn open(path: &Path, lost_lines: Arc<AtomicUsize>) -> Result<Self, String> {
-        let file = Self { path: path.to_owned(), lost_lines };
+    fn open(path: &Path) -> Result<Self, String> {
+        let file = Self(path.to_owned());
         file.append().map_err(|error| {
             format!("the log file {} cannot be written: {error}", path.display())
         })?;
@@ -232,16 +249,13 @@ impl LogFile {
     }
 
     fn append(&self) -> io::Result<File> {
-        OpenOptions::new().append(true).create(true).open(&self.path)
+        OpenOptions::new().append(true).create(true).open(&self.0)
     }
 }
 
 impl Write for LogFile {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        self.append().and_then(|mut file| file.write(lines)).or_else(|_| {
-            self.lost_lines.fetch_add(memchr::memchr_iter(b'\n', lines).count(), Ordering::Relaxed);
-            Ok(lines.len())
-        })
+        self.append()?.write(lines)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -405,9 +419,16 @@ mod tests {
 
     #[test]
     fn lines_that_the_log_file_does_not_take_are_counted() {
-        let mut file = LogFile::open(Path::new("/dev/full"), Arc::default()).expect("it opens");
-        file.write_all(b"one\ntwo\n").expect("the log goes on");
-        assert_eq!(file.lost_lines.load(Ordering::Relaxed), 2);
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("missing/log");
+        let output = BufWriter::with_capacity(10, LogFile(path.clone()));
+        let mut log = CountingLosses { output, lost_lines: Arc::default() };
+        let taken =
+            ["one\n", "two\n", "three\n"].map(|line| log.write_all(line.as_bytes()).is_ok());
+        assert_eq!((taken, log.lost_lines.load(Ordering::Relaxed)), ([true, true, false], 1));
+        fs::create_dir(dir.path().join("missing")).expect("it is ours");
+        log.flush().expect("it can be written again");
+        assert_eq!(fs::read_to_string(path).expect("it is there"), "one\ntwo\n");
     }
 
     #[test]

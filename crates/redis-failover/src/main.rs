@@ -99,7 +99,13 @@ async fn run(config: Config, level: log::Level) -> Result<ExitCode, StartError> 
     let mut hangups = config.reload_on_hup.then(|| signal(SignalKind::hangup()).ok()).flatten();
     let mut signals = signals(hangups.is_none());
     let on_reloaded = move |config: &Config| level.set(config.log.level);
-    let guard = Guard::builder(config).reload_with(read_again, on_reloaded).start().await?;
+    let guard = tokio::select! {
+        guard = Guard::builder(config).reload_with(read_again, on_reloaded).start() => guard?,
+        Some(Ok(kind)) = signals.join_next() => {
+            tracing::info!("signal {} received during the start, stopping", kind.as_raw_value());
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
     match guard.http_addr() {
         Some(addr) if speaks_tls => tracing::info!("listening on {addr} with TLS"),
         Some(addr) => tracing::info!("listening on {addr}"),

@@ -228,25 +228,24 @@ async fn host_towards_store(
     let is_zk = config.broker == BrokerKind::Zk;
     let servers = if is_zk { config.zk.servers() } else { config.etcd.servers() };
     let servers: Vec<Addr> = servers.iter().filter_map(|server| server.parse().ok()).collect();
-    let deadline = Instant::now() + STORE_NAME_TIMEOUT;
+    let mut deadline = None;
     loop {
         let found = join_all(servers.iter().map(|server| resolver.resolve(server))).await;
-        match &found[..] {
-            [Err(why), others @ ..] if others.iter().all(Result::is_err) => {
-                if Instant::now() >= deadline {
-                    return Err(StartError::Store(format!(
-                        "this node cannot find its own address, because it does not know that of its store ({why}): \
-                         check that name, or set node_addr"
-                    )));
-                }
-                sleep(STORE_NAME_INTERVAL).await;
-            }
-            _ => {
-                let stores = found.iter().flatten().filter_map(|sockets| sockets.first().copied());
-                let own = stores.filter_map(own_ip_towards).find(|ip| !ip.is_loopback());
-                return Ok(own.map(|ip| ip.to_string()));
-            }
+        let Some(Err(why)) = found.first().filter(|_| found.iter().all(Result::is_err)) else {
+            let stores = found.iter().flatten().filter_map(|sockets| sockets.first().copied());
+            let own = stores.filter_map(own_ip_towards).find(|ip| !ip.is_loopback());
+            return Ok(own.map(|ip| ip.to_string()));
+        };
+        let deadline = *deadline.get_or_insert_with(|| {
+            tracing::info!("waiting for the address of the store: {why}");
+            Instant::now() + STORE_NAME_TIMEOUT
+        });
+        if Instant::now() >= deadline {
+            return Err(StartError::Store(format!(
+                "this node cannot find its own address without that of its store ({why}): check that name, or set node_addr"
+            )));
         }
+        sleep(STORE_NAME_INTERVAL).await;
     }
 }
 

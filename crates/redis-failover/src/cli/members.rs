@@ -20,6 +20,8 @@ const ADD: &str = "add";
 const REMOVE: &str = "remove";
 const ADDR: &str = "addr";
 const REPLACES: &str = "replaces";
+/// Nodes ask each other once a second.
+const JUST_HEARD_MS: u64 = 1_500;
 
 pub(super) fn command() -> Command {
     let addr = |help: &'static str| Arg::new(ADDR).value_name("ADDR").required(true).help(help);
@@ -120,6 +122,10 @@ fn table(members: &[ShownMember]) -> Table {
         let heard = member.last_contact_ms.map(|ms| age(Duration::from_millis(ms)));
         let state = match (member.reachable, heard) {
             (true, _) => Text::new("answers", Tone::Good),
+            // Its disk hangs, or it refuses the messages of Raft.
+            (false, _) if member.last_contact_ms.is_some_and(|ms| ms < JUST_HEARD_MS) => {
+                Text::new("NOT USABLE", Tone::Bad)
+            }
             (false, Some(heard)) => Text::new(format!("SILENT for {heard}"), Tone::Bad),
             (false, None) => Text::new("SILENT", Tone::Bad),
         };

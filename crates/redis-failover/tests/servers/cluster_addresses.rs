@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use common::child::Owned;
@@ -139,6 +140,22 @@ fn one_late_name_stands_for_an_etcd_whose_servers_hang_in_turn() {
         commit();
         server.cont();
     }
+}
+
+#[test]
+fn a_node_that_waits_for_the_name_of_its_store_can_be_stopped_and_gives_up_by_itself() {
+    let Some(network) = Network::start(1) else { return };
+    let (host, args) = (network.host(0), ["-addr=:11000", "-etcd_addr=etcd:2379"]);
+    host.give_names(&[]);
+    let mut waiting = host.command(Daemon::binary());
+    waiting.args(args).stderr(Stdio::null());
+    let mut waiting = Owned::start(waiting).expect("the program can be started");
+    wait_until("it has started", PATIENCE, || TcpStream::connect((host.ip(), 11000)).ok());
+    waiting.signal(Signal::TERM);
+    assert_eq!(waiting.wait(PATIENCE).code(), Some(0));
+
+    let ended = Daemon::run_to_end(&Launch { host: Some(host), ..Launch::of(&args) });
+    assert!(ended.code() == 1 && ended.stderr.contains("or set node_addr"), "{}", ended.stderr);
 }
 
 #[test]

@@ -102,12 +102,13 @@ pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {
         (FindingSeverity::Warning, format!("{} more may go down", left - needed))
     };
     let message = format!(
-        "{} of {} nodes cannot be reached from here ({}): {means}",
+        "{} of {} nodes cannot be reached from here or have a disk that hangs ({}): {means}",
         away.len(),
         voters.len(),
         listed(&away)
     );
-    let fix = "start the nodes that do not run, and check their logs and the network to them; remove a node that no longer exists with redis-failover members remove ADDRESS";
+    let fix = "start the nodes that do not run, and check their logs, their disks and the network to them; remove a node \
+               that no longer exists with redis-failover members remove ADDRESS";
     vec![Finding::new(severity, Code::NodeUnreachable, None, message, fix)]
 }
 

@@ -58,6 +58,7 @@ class Question {
     const turn = (this.#asked += 1);
     this.#ready = null;
     this.#act.disabled = true;
+    if (confirmed) this.#act.textContent = 'Checking …';
     let plan = null;
     let shown;
     try {

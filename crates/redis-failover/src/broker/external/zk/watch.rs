@@ -138,6 +138,11 @@ impl TreeReader {
             paths.extend(self.children(dir).await?);
         }
         let groups = self.children(layout::GROUPS).await?;
+        // Groups without a marker would be taken for an interrupted copy, but the first commit may have come just now.
+        let is_set = |marker: &Option<Item>| marker.as_ref().is_some_and(|it| !it.value.is_empty());
+        if !groups.is_empty() && !is_set(&marker) && is_set(&self.get(layout::MARKER).await?) {
+            return Box::pin(self.load_once()).await;
+        }
         let this = &*self;
         let histories: Vec<_> = stream::iter(groups.clone())
             .map(|group| async move { this.children(&group).await })
