@@ -133,7 +133,9 @@ fn one_late_name_stands_for_an_etcd_whose_servers_hang_in_turn() {
         wait_until("a change is committed", PATIENCE, is_done);
     };
     commit();
-    let addr = node.get("/v1/cluster").json["members"][0]["addr"].to_string();
+    let addr = wait_until("it is a member", PATIENCE, || {
+        Some(node.get("/v1/cluster").json["members"][0]["addr"].as_str()?.to_owned())
+    });
     assert!(addr.contains(&own.ip()), "{addr}");
     for server in &mut servers {
         server.stop();
