@@ -249,10 +249,6 @@ impl Fleet {
         std::mem::take(&mut self.changed)
     }
 
-    /// Does nothing.
-    #[deprecated(note = "`view` is always up to date")]
-    pub fn catch_up(&mut self, _name: &GroupName) {}
-
     /// One group as it is shown; `None` when it is not guarded.
     pub fn view(&self, now: Time, name: &GroupName) -> Option<GroupView> {
         let group = self.guarded(name)?;
@@ -314,7 +310,7 @@ impl Fleet {
             return;
         }
         for slot in self.groups.values_mut() {
-            slot.group.discard(now, stalled);
+            slot.group.exclude_stall(now, stalled);
         }
     }
 

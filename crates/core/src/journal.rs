@@ -110,10 +110,6 @@ impl<S: Scribe> Recorded<S> {
         Some(action)
     }
 
-    /// Does nothing.
-    #[deprecated(note = "`view` is always up to date")]
-    pub fn catch_up(&mut self, _name: &GroupName) {}
-
     /// See [`Fleet::take_changed`].
     pub fn take_changed(&mut self) -> BTreeSet<GroupName> {
         self.fleet.take_changed()

@@ -52,6 +52,7 @@
 
 pub mod action;
 pub mod addr;
+mod deprecated;
 pub mod event;
 pub mod flavor;
 pub mod fleet;

@@ -5,12 +5,12 @@ use std::time::Duration;
 /// Maximum number of groups that one node guards.
 pub const GROUPS_MAX: usize = 20_000;
 /// Maximum number of groups whose first probes run at the same time.
-pub const FIRST_LOOKS_MAX: usize = 256;
+pub const FIRST_PROBES_MAX: usize = 256;
 /// How long such a group delays the next one if it does not answer.
-pub const FIRST_LOOK_PATIENCE: Duration = Duration::from_secs(1);
+pub const FIRST_PROBE_WAIT: Duration = Duration::from_secs(1);
 /// Maximum number of probes per second, across all groups, of instances that are down or not back yet. Each is a failed
 /// connection. Without a limit, the outage of a whole site would keep the node too busy to notice the recovery.
-pub const LOST_LOOKS_PER_SECOND_MAX: u32 = 2000;
+pub const LOST_PROBES_PER_SECOND_MAX: u32 = 2000;
 /// Maximum number of instances of one group.
 pub const INSTANCES_PER_GROUP_MAX: usize = 256;
 /// Minimum number of instances that a group reserves capacity for. The replicas of a new group are not known yet, and a

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::Addr;
+pub use crate::deprecated::*;
 use crate::instance::MinReplicas;
 pub use crate::limits::*;
 use crate::mutation::Mutation;

@@ -47,7 +47,7 @@ use std::time::Duration;
 
 use crate::addr::Addr;
 use crate::event::ProbeSeq;
-use crate::policy::{DENSE_INSTANCES_MAX, LOST_LOOKS_PER_SECOND_MAX, Policy};
+use crate::policy::{DENSE_INSTANCES_MAX, LOST_PROBES_PER_SECOND_MAX, Policy};
 use crate::time::Time;
 
 mod crowd;
@@ -324,7 +324,7 @@ impl Schedule {
     /// Limits the probes of a lost instance to its share, when `crowd` instances are in trouble.
     pub(crate) fn share_probes(&mut self, crowd: usize, policy: &Policy) {
         let crowd = u32::try_from(crowd).unwrap_or(u32::MAX);
-        let pause = Duration::from_secs(1) * crowd / LOST_LOOKS_PER_SECOND_MAX;
+        let pause = Duration::from_secs(1) * crowd / LOST_PROBES_PER_SECOND_MAX;
         self.lost_pause =
             if pause <= policy.reconnect_interval_max { Duration::ZERO } else { pause };
     }

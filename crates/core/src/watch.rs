@@ -390,7 +390,7 @@ impl Watch {
 
     /// This node has stalled for that long. Silence during that time proves nothing, and an earlier failure may be over: a failing
     /// instance is probed again, and is not down until it has had the time to answer.
-    pub fn discard(&mut self, stalled: Duration, now: Time, policy: &Policy) {
+    pub fn exclude_stall(&mut self, now: Time, stalled: Duration, policy: &Policy) {
         self.absence.note_stall(now);
         self.schedule.exclude_stall(now, stalled);
         if let Some(loading) = &mut self.loading {

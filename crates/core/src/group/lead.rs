@@ -94,9 +94,9 @@ impl Group {
     }
 
     /// This node stalled. Silence during that time proves nothing.
-    pub fn discard(&mut self, now: Time, stalled: Duration) {
+    pub fn exclude_stall(&mut self, now: Time, stalled: Duration) {
         for (_, watch) in self.knowledge.watches.iter_mut() {
-            watch.discard(stalled, now, &self.knowledge.policy);
+            watch.exclude_stall(now, stalled, &self.knowledge.policy);
         }
         self.lead.failover.exclude_stall(now, stalled);
         self.lead.repoint.exclude_stall(now, stalled);

@@ -66,7 +66,7 @@ impl Group {
             watches.iter_mut().filter(|(_, watch)| watch.timeout(policy) <= ctx.now)
         {
             let before = (watch.shown_state(), watch.since());
-            watch.share_looks(ctx.crowd, policy);
+            watch.share_probes(ctx.crowd, policy);
             changed |= watch.update(ctx.now, policy);
             if watch.shown_state() != before.0 {
                 turned.push((addr.clone(), before));
@@ -97,7 +97,7 @@ impl Group {
         let Knowledge { name, watches, policy, .. } = &mut self.knowledge;
         let pause = ctx.rush_pause(policy);
         for (addr, watch) in watches.iter_mut() {
-            watch.put_off(pause);
+            watch.postpone_probe(pause);
             if let Some((seq, fresh)) = watch.due(ctx.now, policy) {
                 self.orders.push(Action::Probe {
                     group: name.clone(),
@@ -117,7 +117,7 @@ impl Group {
         let socket =
             if let Probed::Replied { socket, .. } = &outcome { socket.clone() } else { None };
         let before = (watch.shown_state(), watch.since());
-        watch.share_looks(ctx.crowd, policy);
+        watch.share_probes(ctx.crowd, policy);
         let refused = matches!(outcome, Probed::Refused);
         let was_read = matches!(outcome, Probed::Replied { facts: Some(_), .. });
         let mut changed = watch.probed(ctx.now, seq, outcome, policy);
@@ -126,7 +126,7 @@ impl Group {
         if refused {
             // The leader has to see soon when an old master returns.
             let rush = if ctx.leads() { Duration::ZERO } else { ctx.rush_pause(policy) };
-            watch.make_room(ctx.now, ctx.crowd, rush, policy);
+            watch.delay_after_refusal(ctx.now, ctx.crowd, rush, policy);
         }
         let (awaited, has_turned) = (watch.take_awaited(), watch.shown_state() != before.0);
         if was_read {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::limits::{FIRST_LOOK_PATIENCE, FIRST_LOOKS_MAX};
+use crate::limits::{FIRST_PROBE_WAIT, FIRST_PROBES_MAX};
 use crate::node::GroupName;
 use crate::time::Time;
 
@@ -29,12 +29,12 @@ impl StartQueue {
             self.starting.remove(name);
             self.deadlines.pop_front();
         }
-        if self.starting.len() >= FIRST_LOOKS_MAX {
+        if self.starting.len() >= FIRST_PROBES_MAX {
             return None;
         }
         let name = self.waiting.pop_front()?;
         self.starting.insert(name.clone());
-        self.deadlines.push_back((now + FIRST_LOOK_PATIENCE, name.clone()));
+        self.deadlines.push_back((now + FIRST_PROBE_WAIT, name.clone()));
         Some(name)
     }
 

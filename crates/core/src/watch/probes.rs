@@ -60,18 +60,24 @@ impl Watch {
     }
 
     /// Sets the number of failing instances. The higher it is, the less often a lost instance is probed.
-    pub fn share_looks(&mut self, crowd: usize, policy: &Policy) {
+    pub fn share_probes(&mut self, crowd: usize, policy: &Policy) {
         self.schedule.share_probes(crowd, policy);
     }
 
     /// Delays the probe after a refusal when many instances are in trouble; by at least `rush` once this one is down.
-    pub fn make_room(&mut self, now: Time, crowd: usize, rush: Duration, policy: &Policy) {
+    pub fn delay_after_refusal(
+        &mut self,
+        now: Time,
+        crowd: usize,
+        rush: Duration,
+        policy: &Policy,
+    ) {
         let pause = if self.state == State::Down { rush } else { Duration::ZERO };
         self.schedule.delay_after_refusal(now, crowd, pause, policy);
     }
 
     /// Leaves a healthy instance alone for this time after its last reply, unless a decision waits for it.
-    pub fn put_off(&mut self, rush: Duration) {
+    pub fn postpone_probe(&mut self, rush: Duration) {
         let may_wait = self.lost_since().is_none() && self.keys_asked().is_none();
         if let Some(last_reply) = self.last_reply.filter(|_| may_wait) {
             self.schedule.postpone(last_reply + rush);

@@ -132,7 +132,7 @@ fn a_single_broken_answer_is_checked_again_at_once() {
 #[test]
 fn a_rush_delays_neither_a_key_count_nor_a_master_that_loads() {
     let is_probed_in_a_rush = |mut watch: Watch| {
-        watch.put_off(Duration::from_millis(500));
+        watch.postpone_probe(Duration::from_millis(500));
         !pass(&mut watch, 20, 200).is_empty()
     };
     assert!(!is_probed_in_a_rush(heard()));
@@ -202,7 +202,7 @@ fn a_short_silence_leaves_the_instance_up() {
 fn silence_while_this_node_was_paused_is_ignored() {
     let mut watch = heard();
     pass(&mut watch, 2, 200);
-    watch.discard(Duration::from_secs(5), at(5200), &policy());
+    watch.exclude_stall(at(5200), Duration::from_secs(5), &policy());
     watch.update(at(5200), &policy());
     assert_eq!(watch.state(), State::Up);
 }
@@ -231,7 +231,7 @@ fn reconnects_slow_down_when_many_instances_are_down() {
             if let Some((seq, _)) = watch.due(at(ms), &policy()) {
                 sent.push(ms);
                 watch.probed(at(ms), seq, Probed::Refused, &policy());
-                watch.make_room(at(ms), crowd, Duration::ZERO, &policy());
+                watch.delay_after_refusal(at(ms), crowd, Duration::ZERO, &policy());
             }
         }
         sent
@@ -292,7 +292,7 @@ fn loading_after_a_restart_is_distinguished_from_loading_at_the_first_probe() {
     watch.update(at(12), &policy());
     assert_eq!((watch.state(), watch.how()), (State::Up, How::Loading));
     assert_eq!(watch.loading_since(), Some(at(12)));
-    watch.discard(Duration::from_secs(5), at(5013), &policy());
+    watch.exclude_stall(at(5013), Duration::from_secs(5), &policy());
     assert_eq!(watch.loading_since(), Some(at(5012)), "nobody looked meanwhile");
     let mut watch = Watch::new(at(0), &addr(1), &policy());
     let (seq, _) = watch.due(at(0), &policy()).expect("asked");
@@ -421,7 +421,7 @@ fn an_instance_that_was_down_before_this_node_was_paused_is_probed_again() {
     let (seq, _) = watch.due(at(10), &policy()).expect("asked");
     watch.probed(at(11), seq, Probed::Refused, &policy());
     watch.update(at(11), &policy());
-    watch.discard(Duration::from_secs(5), at(5011), &policy());
+    watch.exclude_stall(at(5011), Duration::from_secs(5), &policy());
     watch.update(at(5011), &policy());
     assert_eq!(watch.state(), State::Unknown);
     let (seq, _) = watch.due(at(5011), &policy()).expect("asked at once");
@@ -535,7 +535,7 @@ fn a_pause_of_this_node_extends_crash_down_time_without_restarting_it() {
     watch.ended(at(10));
     let (seq, _) = watch.due(at(10), &policy).expect("asked");
     watch.probed(at(10), seq, Probed::Refused, &policy);
-    watch.discard(Duration::from_millis(100), at(600), &policy);
+    watch.exclude_stall(at(600), Duration::from_millis(100), &policy);
     let (seq, _) = watch.due(at(600), &policy).expect("asked at once");
     watch.probed(at(600), seq, Probed::Refused, &policy);
     watch.update(at(1109), &policy);
@@ -552,7 +552,7 @@ fn a_refusal_queued_while_this_node_was_paused_does_not_date_the_comeback() {
     watch.probed(at(11), seq, Probed::Refused, &policy());
     let (seq, _) = watch.due(at(19), &policy()).expect("asked again");
     // The refusal is queued while this node stalls, and the server starts meanwhile.
-    watch.discard(Duration::from_secs(5), at(5020), &policy());
+    watch.exclude_stall(at(5020), Duration::from_secs(5), &policy());
     watch.probed(at(5020), seq, Probed::Refused, &policy());
     let (seq, _) = watch.due(at(5050), &policy()).expect("asked once more");
     watch.probed(at(5051), seq, reply(master(at(5050))), &policy());

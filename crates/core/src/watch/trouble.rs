@@ -175,12 +175,6 @@ impl Watch {
         self.state == State::Down && self.trouble.is_some_and(|trouble| trouble.needs_new_answer)
     }
 
-    /// The same as [`Self::needs_new_answer`].
-    #[deprecated(note = "use `needs_new_answer`")]
-    pub fn is_asked_anew(&self) -> bool {
-        self.needs_new_answer()
-    }
-
     /// The kind of failure, if the instance is down.
     pub fn death(&self) -> Option<Death> {
         let trouble = self.trouble.filter(|_| self.state() == State::Down)?;

@@ -12,7 +12,7 @@ pub(crate) use failover_core::instance::{Facts, Flavor, Link, Memory, Replicatio
 pub(crate) use failover_core::node::{GroupName, Leadership, NodeId, Token};
 pub(crate) use failover_core::notice::{Notice, What};
 pub(crate) use failover_core::policy::{
-    FIRST_LOOK_PATIENCE, FIRST_LOOKS_MAX, LOST_LOOKS_PER_SECOND_MAX, Room,
+    FIRST_PROBE_WAIT, FIRST_PROBES_MAX, LOST_PROBES_PER_SECOND_MAX, Room,
 };
 pub(crate) use failover_core::record::{Change, GroupEntry, Known};
 pub(crate) use failover_core::time::Time;

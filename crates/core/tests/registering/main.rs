@@ -224,11 +224,11 @@ fn asked(desk: &mut Desk) -> Vec<(Addr, u64)> {
 #[test]
 fn the_first_probes_of_many_groups_are_sent_in_batches() {
     let mut desk = Desk::new(&[]);
-    let ports: Vec<u16> = (1..=u16::try_from(2 * FIRST_LOOKS_MAX).expect("it fits") + 1).collect();
+    let ports: Vec<u16> = (1..=u16::try_from(2 * FIRST_PROBES_MAX).expect("it fits") + 1).collect();
     let registers = Event::Request { id: 1, request: Request::Add(specs(&ports)) };
     desk.fleet.handle(desk.now, registers);
     let first = asked(&mut desk);
-    assert_eq!(first.len(), FIRST_LOOKS_MAX);
+    assert_eq!(first.len(), FIRST_PROBES_MAX);
     desk.now = desk.now + Duration::from_millis(1);
     let (addr, seq) = first[0].clone();
     let outcome = Probed::Refused;
@@ -236,12 +236,12 @@ fn the_first_probes_of_many_groups_are_sent_in_batches() {
     let next: BTreeSet<Addr> = asked(&mut desk).into_iter().map(|(addr, _)| addr).collect();
     assert_eq!(next.iter().filter(|next| **next != addr).count(), 1, "its place is free");
     // Silent servers delay the others only for a limited time.
-    desk.now = desk.now + FIRST_LOOK_PATIENCE;
+    desk.now = desk.now + FIRST_PROBE_WAIT;
     assert!(desk.fleet.poll_timeout().is_some_and(|at| at <= desk.now));
     desk.fleet.handle_timeout(desk.now);
     let known: BTreeSet<Addr> = first.into_iter().map(|(addr, _)| addr).chain(next).collect();
     let news = asked(&mut desk).into_iter().filter(|(addr, _)| !known.contains(addr));
-    assert_eq!(news.map(|(addr, _)| addr).collect::<BTreeSet<_>>().len(), FIRST_LOOKS_MAX);
+    assert_eq!(news.map(|(addr, _)| addr).collect::<BTreeSet<_>>().len(), FIRST_PROBES_MAX);
 }
 
 #[test]
@@ -270,6 +270,6 @@ fn the_probe_rate_is_bounded_however_many_instances_are_down() {
     let few = looks_per_second(10);
     assert!((350..=400).contains(&few), "{few}");
     let many = looks_per_second(2000);
-    assert!(many <= LOST_LOOKS_PER_SECOND_MAX * 11 / 10, "{many}");
-    assert!(many >= LOST_LOOKS_PER_SECOND_MAX / 2, "{many}: they are looked at");
+    assert!(many <= LOST_PROBES_PER_SECOND_MAX * 11 / 10, "{many}");
+    assert!(many >= LOST_PROBES_PER_SECOND_MAX / 2, "{many}: they are looked at");
 }
