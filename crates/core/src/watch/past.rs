@@ -45,6 +45,8 @@ pub(super) struct Past {
     began_as_master: bool,
     /// When the present process was last read as a master.
     was_master_at: Option<Time>,
+    /// When it was last read with a working link, or as a master.
+    linked_at: Option<Time>,
     /// When the first answer with the present offset arrived.
     offset_known_at: Time,
     /// An offset that the instance has reached since its last reading, as a replica shows.
@@ -79,6 +81,9 @@ impl Past {
         if facts.is_master() {
             self.was_master_at = Some(facts.asked_at);
         }
+        if facts.is_master() || facts.link_up() {
+            self.linked_at = Some(facts.asked_at);
+        }
     }
 }
 
@@ -104,6 +109,11 @@ impl Watch {
         self.past
             .was_master_at
             .filter(|_| self.facts().is_some_and(|of| of.run_id == process.run_id))
+    }
+
+    /// When it was last read with a working link, or as a master.
+    pub(crate) fn linked_at(&self) -> Option<Time> {
+        self.past.linked_at
     }
 
     /// Whether the instance already had its current role when it came back.

@@ -207,3 +207,12 @@ fn a_failover_does_not_wait_for_the_replicas_of_a_new_master_that_is_a_replica_a
     let reasons: Vec<_> = desk.of_kind(Kind::Failover).iter().map(|entry| &entry.reason).collect();
     assert!(matches!(reasons[..], [why] if why.contains("became a replica")), "{reasons:?}");
 }
+
+#[test]
+fn of_equally_advanced_replicas_one_with_a_log_is_promoted() {
+    let mut desk = Desk::new();
+    desk.server(2).log_is_empty = true;
+    desk.pass(500);
+    desk.kill(1);
+    assert_eq!((desk.master(), desk.told(2)), (3, vec!["follow"]));
+}

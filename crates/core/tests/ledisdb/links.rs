@@ -137,3 +137,44 @@ fn another_error_ends_a_warning_that_stands_at_once() {
     desk.server(1).mood = Mood::Serves;
     assert_eq!(copies_again(&mut desk, 2), "Healthy");
 }
+
+/// Server 2 is down while the master takes more writes. Then the other two die at once.
+fn missed_writes() -> Desk {
+    let mut desk = Desk::new();
+    desk.kill(2);
+    (desk.server(1).offset, desk.server(3).offset) = (120, 120);
+    desk.pass(2_000);
+    desk.server(3).mood = Mood::Refuses;
+    desk.kill(1);
+    desk
+}
+
+#[test]
+fn a_replica_that_was_down_during_writes_is_not_promoted_when_it_returns_first() {
+    for node_restarts in [false, true] {
+        let mut desk = missed_writes();
+        if node_restarts {
+            desk.another_leader();
+        }
+        desk.starts(2, Some(1));
+        desk.pass(5_000);
+        assert_eq!(desk.master(), 1, "the node restarts: {node_restarts}");
+        desk.starts(3, Some(1));
+        desk.pass(5_000);
+        assert_eq!(desk.master(), 3, "the node restarts: {node_restarts}");
+    }
+}
+
+#[test]
+fn a_replica_without_a_link_is_too_old_only_if_it_has_missed_writes_for_long() {
+    for (writes, ms, master) in [(20, 5_000, 2), (20, 40_000, 1), (0, 40_000, 2)] {
+        let mut desk = Desk::new();
+        desk.kill(3);
+        desk.server(2).link = LOST;
+        desk.server(1).offset += writes;
+        desk.pass(ms);
+        desk.kill(1);
+        desk.pass(2_000);
+        assert_eq!(desk.master(), master, "{writes} writes in {ms} ms");
+    }
+}

@@ -35,15 +35,16 @@ impl Drawback {
     }
 }
 
-/// The penalty of an instance among equally advanced candidates; 0 is none. An instance that drops data ranks after one that
-/// others cannot copy from.
-pub(crate) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (bool, bool, usize) {
+/// The penalty of an instance among equally advanced candidates; the lowest is best. An instance that drops data ranks after
+/// one that others cannot copy from, and that after one without a log, which they can follow only after its next write.
+pub(crate) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> impl Ord + use<> {
     // The master may be too small itself. An instance of its size is no worse then, but one that fits the data is better.
     let used = contest.master_facts().and_then(|master| master.memory).map(|memory| memory.used);
     let is_full =
         facts.memory.is_some_and(|own| !own.evicts && own.is_exceeded_by(used.unwrap_or(own.used)))
             && !contest.policy.has(Mutation::MemoryIgnored);
-    (too_small(contest, facts).is_some(), is_full, cannot_read(contest, addr, facts).count())
+    let left_behind = cannot_read(contest, addr, facts).count();
+    (too_small(contest, facts).is_some(), is_full, left_behind, facts.log_is_empty)
 }
 
 /// All drawbacks of an instance.

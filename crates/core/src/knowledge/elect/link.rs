@@ -19,6 +19,9 @@ pub(super) fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
     let (what, secs) = match *link {
         Link::Up { .. } => return Ok(()),
         Link::Syncing => return Err(IS_SYNCING.into()),
+        Link::Down { .. } if was_seen_to_miss_writes(contest, addr, facts) => {
+            return Err("lacks writes of the master, and has had no link since it returned, or for too long".into());
+        }
         Link::Down { since_secs: Some(secs) } => ("lost its link", secs),
         Link::Down { since_secs: None } => match replaced_at(contest, addr, facts) {
             Some(at) => {
@@ -41,6 +44,18 @@ pub(super) fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
         false => "so its data is too old".to_owned(),
     };
     Err(format!("{what} {secs} s ago, {why}"))
+}
+
+/// For a replica that reports neither a restart nor the age of its link, what the nodes have seen of it counts.
+fn was_seen_to_miss_writes(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
+    let watch = contest.watches.serving(addr).filter(|_| !facts.flavor.manners().tells_last_io);
+    let Some(watch) = watch else { return false };
+    let Some(master) = contest.facts_as_master() else {
+        let is_reported = contest.record.instances.get(addr).is_some_and(|it| it.trouble.is_some());
+        return is_reported && watch.linked_at().is_none();
+    };
+    let needed_since = watch.doubted_at().max(contest.dead_since - contest.policy.max_link_down);
+    facts.offset < master.offset && watch.linked_at() < Some(needed_since)
 }
 
 /// A warning if an elected replica is recent enough only on the assumption that the master died unseen.

@@ -397,7 +397,7 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
                 listed(&without),
                 if without.len() == 1 { "is" } else { "are" }
             ),
-            "check its configuration file yourself: a password must be the same everywhere",
+            "check its configuration file yourself: auth_password and master_password must be the same on all servers",
         ));
     }
     if silent.is_empty() {
