@@ -114,3 +114,19 @@ fn a_master_is_not_said_to_accept_connections_and_to_be_unreachable_at_once() {
     let why = desk.view().diagnosis.reason;
     assert!(why.contains("is unreachable now (no answer)") && !why.contains("accepts"), "{why}");
 }
+#[test]
+fn a_failover_to_the_last_server_gives_no_all_clear() {
+    let mut desk = Desk::new();
+    desk.servers.extend([(REPLICA, replica(down())), (OTHER, Server::Refuses)]);
+    desk.pass(3_000);
+    desk.kill_master_alone();
+    desk.notices.clear();
+    desk.testify("b", 1, desk.now, Some(Death::Refusing));
+    let (_, _, _, id) = desk.commands.pop().expect("the candidate is promoted");
+    desk.servers.insert(REPLICA, master(&[]));
+    desk.command_done(id, REPLICA, Role::Master { replicas: Vec::new() });
+    desk.pass(1_000);
+    assert_eq!((desk.view().master, desk.diagnosis()), (addr(REPLICA), "NoEligibleReplica"));
+    let mut lines = desk.notices.iter().map(|notice| notice.sentence.as_str());
+    assert_eq!(lines.find(|line| line.starts_with("Healthy")), None);
+}

@@ -105,6 +105,9 @@ impl See<'_> {
             if let Some(why) = self.describe_stuck_change() {
                 return Some((Diagnosis::ReplicationBroken, why));
             }
+            if self.other_addrs().all(|addr| self.watches.is_down(addr)) {
+                return self.wrong_with_replicas();
+            }
             let epoch = saga.history.epoch;
             let mut why = format!(
                 "{master} is the master since epoch {epoch}, and the change is being completed"
