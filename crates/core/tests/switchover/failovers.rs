@@ -37,6 +37,16 @@ fn a_healthy_master_is_replaced_by_force_alone() {
     assert_eq!(desk.view().master, addr(REPLICA));
 }
 
+#[test]
+fn the_dry_run_of_a_forced_failover_warns_of_a_successor_without_a_link() {
+    let mut desk = Desk::new();
+    desk.server(REPLICA).link = Link::Down { since_secs: Some(1) };
+    desk.pass(2_000);
+    desk.fail_over(Some(REPLICA), true, true);
+    let warnings = desk.replaced().warnings;
+    assert!(warnings.iter().any(|warning| warning.contains("gets no new writes")), "{warnings:?}");
+}
+
 /// The script may end right before the command arrives, and the keys of that server were not compared with the new master's.
 #[test]
 fn a_replica_that_is_blocked_by_a_script_is_pointed_at_the_new_master_only_when_it_answers() {

@@ -183,6 +183,9 @@ pub(super) fn draft_failover(
             "{best} would be promoted automatically; writes that {target} lacks are lost"
         ));
     }
+    if is_healthy && see.facts_of(target).is_some_and(|it| !it.is_master() && !it.link_up()) {
+        warnings.push(format!("{target} has no link to {old}, and gets no new writes"));
+    }
     warnings.extend(see.describe_empty_successor(target));
     let against =
         see.facts_of(target).into_iter().flat_map(|facts| drawbacks(&contest, target, facts));

@@ -1,6 +1,6 @@
 // Another master: switchover and failover, each with the dry run of the node first.
 
-import { dryRun, get, send, within } from './api.js';
+import { dryRun, send, within } from './api.js';
 import { ask, choice, tick } from './dialog.js';
 import { exact, size } from './words.js';
 
@@ -37,17 +37,11 @@ async function prepare(group, kind, wish, verb) {
     to,
     sentence: `${to} becomes the master in place of ${draft.old_master}.`,
     steps: draft.plan,
-    warnings: [...draft.warnings, ...unlinked((await get(within(group.name))).group, to)],
+    warnings: draft.warnings,
     verb: `${verb} to ${to}`,
     // Use the replica that was shown, even if another one is the best a moment later.
     act: async () => ended(await send('POST', path, { ...wish, to }), group, draft.warnings),
   };
-}
-
-/** A replica without a link to a live master falls further behind, which the dry run only shows as a number. */
-function unlinked({ master, instances }, to) {
-  const find = (addr) => instances.find((instance) => instance.addr === addr);
-  return find(master)?.state === 'up' && find(to)?.link === 'down' ? [`${to} has no link to ${master}, and gets no new writes`] : [];
 }
 
 function ended({ outcome, reason, old_master, new_master, write_gap_ms, bytes_possibly_lost, warnings }, group, shown) {
