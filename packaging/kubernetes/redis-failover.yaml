@@ -108,6 +108,11 @@ spec:
             - { name: http, containerPort: 11000 }
             - { name: nodes, containerPort: 12000 }
             - { name: sentinel, containerPort: 26379 }
+          # A new pod waits until its name has its new address.
+          startupProbe:
+            httpGet: { path: /v1/live, port: http }
+            periodSeconds: 2
+            failureThreshold: 30
           livenessProbe:
             httpGet: { path: /v1/live, port: http }
             periodSeconds: 5

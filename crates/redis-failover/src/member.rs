@@ -2,6 +2,7 @@
 //!
 //! A single node has no port, and its broker agrees with every decision.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,9 +33,12 @@ use crate::watched_files::FileFault;
 
 /// The host to listen on if none is configured.
 const LOOPBACK: &str = "127.0.0.1";
-/// How long the start waits for a name of the store, and how often it asks. Containers get their names when they start.
+/// How long the start waits for a name of the store. Containers get their names when they start.
 const STORE_NAME_TIMEOUT: Duration = Duration::from_secs(10);
-const STORE_NAME_INTERVAL: Duration = Duration::from_millis(200);
+/// How long it waits for its own name. In Kubernetes that can keep the address of the previous pod for 30 s.
+const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(40);
+/// The pause between two lookups of such a name.
+const NAME_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The parts of a member that the loop needs.
 pub(crate) struct MemberParts {
@@ -158,7 +162,7 @@ impl NodeIdentity {
         let run = random().map_err(StartError::Store)?;
         if let Some(addr) = config.raft.addr.clone() {
             let listener =
-                listen_for_nodes(&addr).await.map_err(|error| listen(addr.to_string(), error))?;
+                listen_when_named(&addr).await.map_err(|error| listen(addr.to_string(), error))?;
             return Ok(Self { node: NodeId::new(&addr.to_string()), addr, listener, run });
         }
         let host = match (http, &config.addr) {
@@ -188,8 +192,36 @@ impl NodeIdentity {
     }
 }
 
+/// Listens for other nodes, as soon as the name of this node leads to this host.
+async fn listen_when_named(addr: &Addr) -> io::Result<TcpListener> {
+    use io::ErrorKind::{AddrInUse, PermissionDenied};
+    let mut deadline = None;
+    loop {
+        let error = match listen_for_nodes(addr).await {
+            Err(error)
+                if addr.is_name() && !matches!(error.kind(), AddrInUse | PermissionDenied) =>
+            {
+                error
+            }
+            result => return result,
+        };
+        let deadline = *deadline.get_or_insert_with(|| {
+            tracing::warn!(
+                "{}, the name of this node, does not lead to this host ({error}); waiting for it for up to {} s",
+                addr.host(),
+                OWN_NAME_TIMEOUT.as_secs()
+            );
+            Instant::now() + OWN_NAME_TIMEOUT
+        });
+        if Instant::now() >= deadline {
+            return Err(error);
+        }
+        sleep(NAME_INTERVAL).await;
+    }
+}
+
 /// Listens where other hosts find this node. A host often has a loopback address for its own name, which is tried last.
-async fn listen_for_nodes(addr: &Addr) -> std::io::Result<TcpListener> {
+async fn listen_for_nodes(addr: &Addr) -> io::Result<TcpListener> {
     let host = addr.host();
     let mut sockets: Vec<SocketAddr> = lookup_host((host, addr.port())).await?.collect();
     sockets.sort_by_key(|socket| socket.ip().is_loopback() != addr.is_loopback());
@@ -245,7 +277,7 @@ async fn host_towards_store(
                 "this node cannot find its own address without that of its store ({why}): check that name, or set node_addr"
             )));
         }
-        sleep(STORE_NAME_INTERVAL).await;
+        sleep(NAME_INTERVAL).await;
     }
 }
 

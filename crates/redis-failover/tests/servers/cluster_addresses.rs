@@ -13,6 +13,7 @@ use serde_json::Value;
 use common::child::Owned;
 use common::daemon::Launch;
 use common::netns::Host;
+use common::scenario::holds;
 use common::store::on_each_external;
 use common::wire::Wire;
 use common::{
@@ -87,6 +88,27 @@ fn a_node_whose_own_name_means_loopback_listens_elsewhere_or_says_what_to_do() {
     }
 }
 
+/// As with a pod that has replaced another one.
+#[test]
+fn a_node_waits_until_its_own_name_leads_to_its_host() {
+    let Some(network) = Network::start(2) else { return };
+    let (host, former) = (network.host(0), network.host(1).ip());
+    let args =
+        ["-addr=:11000", "-raft_addr=own:12000", "-raft_data_dir=raft", "-cluster_open=true"];
+    for outdated in [&[][..], &[("own", &*former)]] {
+        host.give_names(outdated);
+        let node = thread::scope(|scope| {
+            let node = scope.spawn(|| start_on(host, &args));
+            wait_until("it has started", PATIENCE, || TcpStream::connect((host.ip(), 11000)).ok());
+            holds("it waits", || !node.is_finished());
+            host.give_name("own", &[&host.ip()]);
+            node.join().expect("it starts")
+        });
+        assert!(node.log().contains("does not lead to this host"), "{}", node.log());
+        TcpStream::connect((host.ip(), 12000)).expect("it listens for other nodes");
+    }
+}
+
 #[test]
 fn all_interfaces_include_ipv4_where_the_system_keeps_ipv6_apart() {
     let Some(network) = Network::start(1) else { return };
@@ -158,6 +180,17 @@ fn a_node_that_waits_for_the_name_of_its_store_can_be_stopped_and_gives_up_by_it
 
     let ended = Daemon::run_to_end(&Launch { host: Some(host), ..Launch::of(&args) });
     assert!(ended.code() == 1 && ended.stderr.contains("or set node_addr"), "{}", ended.stderr);
+}
+
+#[test]
+fn a_name_of_zookeeper_that_does_not_resolve_is_not_reported_as_a_timeout() {
+    let Some(network) = Network::start(1) else { return };
+    let host = network.host(0);
+    host.give_names(&[]);
+    let node = start_on(host, &["-addr=:11000", "-node_addr=127.0.0.1:12000", "-zk_addr=zk:2181"]);
+    wait_until("it names the cause", PATIENCE, || {
+        node.get("/v1/health").body.contains("cannot find ZooKeeper at zk:2181").then_some(())
+    });
 }
 
 #[test]
