@@ -14,7 +14,7 @@ use failover_core::addr::Addr;
 use failover_core::node::GroupName;
 use failover_front::{Connection, NotOpened, Stream};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::either::Either;
 
 use super::named_servers::NamedServers;
@@ -24,6 +24,8 @@ use crate::tls::Tls;
 
 /// How long a server may take to answer without TLS.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the port of a killed server may still accept connections.
+const DYING_MAX: Duration = Duration::from_millis(100);
 /// Maximum time for the TLS handshake. After a change of master, thousands of clients connect at once.
 const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a server must be unreachable before that is logged. A failover ends it sooner.
@@ -94,10 +96,7 @@ impl ServerDialer {
             Some(tls) => self.connect_tls(&tls, addr).await,
             None => {
                 if !self.is_plain.load(Ordering::Relaxed) {
-                    // Try twice: a dying server also closes a connection, but only once.
-                    if !self.answers_without_tls(addr).await?
-                        && !self.answers_without_tls(addr).await?
-                    {
+                    if self.requires_tls(addr).await? {
                         let why = "the server requires TLS: set redis_tls to on, and redis_ca_file";
                         return Err(DialError::Refused(why.to_owned()));
                     }
@@ -106,6 +105,15 @@ impl ServerDialer {
                 self.connect_plain(addr).await
             }
         }
+    }
+
+    /// Asks twice, because a server that is dying closes connections too, until it refuses them.
+    async fn requires_tls(&self, addr: &str) -> io::Result<bool> {
+        if self.answers_without_tls(addr).await? {
+            return Ok(false);
+        }
+        sleep(DYING_MAX).await;
+        Ok(!self.answers_without_tls(addr).await?)
     }
 
     /// Whether a server answers without TLS. A server that requires TLS closes the connection at once.
