@@ -58,6 +58,9 @@ pub use dial::{Connection, NotOpened, Stream, connect_first, connect_tcp};
 pub use names::resolve;
 pub use route::{Role, Route};
 
+/// The longest wait. A deadline after `Duration::MAX` would overflow.
+const FOR_EVER: Duration = Duration::from_secs(365 * 86_400);
+
 use balancer::Balancer;
 use budget::MemoryBudget;
 use change_clock::ChangeClock;
@@ -103,7 +106,8 @@ impl Front {
         Self::with(settings, route, Dial::Tcp)
     }
 
-    fn with(settings: Settings, route: watch::Receiver<Route>, dial: Dial) -> Self {
+    fn with(mut settings: Settings, route: watch::Receiver<Route>, dial: Dial) -> Self {
+        settings.hold_max = settings.hold_max.min(FOR_EVER);
         let budget = Arc::new(MemoryBudget::new(settings.hold_bytes_max));
         let change = ChangeClock::new(route.clone());
         Self(Arc::new(Shared { settings, route, change, dial, budget, balancer: Arc::default() }))

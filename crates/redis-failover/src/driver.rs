@@ -19,7 +19,7 @@ use failover_core::node::{GroupName, Leadership, NodeId, Token};
 use failover_core::notice::{Notice, What};
 use failover_core::record::{Change, Kind, Occurrence, Phase};
 use failover_core::time::Time;
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, broadcast, mpsc, oneshot, watch};
 
 use self::cluster_log::log_cluster_event;
 use self::giving_way::GivingWay;
@@ -80,7 +80,7 @@ enum DeferredMessage {
 struct Round {
     /// Events that are handled in the same round, without a channel.
     pending_events: VecDeque<Event>,
-    waiting: BTreeMap<RequestId, oneshot::Sender<Answer>>,
+    waiting: BTreeMap<RequestId, (oneshot::Sender<Answer>, Option<OwnedSemaphorePermit>)>,
     /// Questions for other nodes: one for all groups of a leadership.
     questions: BTreeMap<(NodeId, Token), Vec<GroupName>>,
     /// Hints for leaders: one message for all masters that this node suspects.
@@ -104,7 +104,7 @@ impl Driver {
     ) {
         let mut round = Round {
             pending_events: first.into(),
-            waiting: BTreeMap::from([(FIRST_REQUEST, answered)]),
+            waiting: BTreeMap::from([(FIRST_REQUEST, (answered, None))]),
             questions: BTreeMap::new(),
             hints: BTreeMap::new(),
             next_request: FIRST_REQUEST,
@@ -210,7 +210,7 @@ impl Driver {
                 }
                 DeferredMessage::Notice(notice) => self.publish_notice(notice),
                 DeferredMessage::Answer(id, answer) => {
-                    if let Some(waiting) = round.waiting.remove(&id) {
+                    if let Some((waiting, _permit)) = round.waiting.remove(&id) {
                         let _ = waiting.send(answer);
                     }
                 }
@@ -283,7 +283,7 @@ impl Driver {
 
     /// Handles a request, or forwards it to the leader.
     fn handle_request(&mut self, round: &mut Round, waiting: QueuedRequest) {
-        let QueuedRequest { request, forwarded, answer } = waiting;
+        let QueuedRequest { request, forwarded, answer, permit } = waiting;
         if let (Leadership::Follower { leader }, Some(node_calls), false) =
             (self.fleet.leadership(), &self.node_calls, forwarded)
         {
@@ -291,7 +291,7 @@ impl Driver {
             return;
         }
         round.next_request += 1;
-        round.waiting.insert(round.next_request, answer);
+        round.waiting.insert(round.next_request, (answer, permit));
         round.pending_events.push_back(Event::Request { id: round.next_request, request });
     }
 

@@ -28,7 +28,7 @@ use crate::tls::Certificates;
 use dial::ServerDialer;
 use named_servers::NamedServers;
 
-pub use failover_front::{Front, Role, Route, Settings};
+pub use failover_front::{Connection, Front, NotOpened, Role, Route, Settings, Stream};
 
 /// Maximum number of clients of all fronts together, if there are enough file descriptors.
 const CLIENTS_MAX: usize = 50_000;
@@ -151,6 +151,7 @@ pub(crate) fn serve(
             accepting.spawn(accept(config, front, certificates.cloned(), (clients_max, counter)));
         }
         let _ = stopped.wait_for(|stop| *stop).await;
+        accepting.shutdown().await;
     });
     runtime.shutdown_background();
 }

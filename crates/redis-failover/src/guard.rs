@@ -36,7 +36,7 @@ const NOTICES_MAX: usize = 1024;
 /// Maximum time that `stop` waits for running hooks.
 const HOOKS_STOP_LIMIT: Duration = Duration::from_secs(5);
 
-/// A running guard. If it is dropped without [`Guard::stop`], it ends a moment later.
+/// A running guard. If it is dropped without [`Guard::stop`], it ends a moment later, even in the middle of a switchover.
 #[derive(Debug)]
 pub struct Guard {
     requests: Requests,
@@ -87,8 +87,12 @@ impl Guard {
     }
 
     /// Creates a front that forwards Redis clients to the servers of the named group, across changes of master. Pass it the
-    /// connections that you accept; it does not use [`FrontConfig::listen`].
+    /// connections that you accept; it does not use [`FrontConfig::listen`]. It keeps the last master if the group is removed.
     ///
+    /// # Panics
+    /// Outside a tokio runtime.
+    ///
+    /// # Examples
     /// ```no_run
     /// # use redis_failover::{Guard, config::FrontConfig};
     /// # async fn example(guard: &Guard) -> Result<(), Box<dyn std::error::Error>> {
@@ -145,6 +149,11 @@ impl Guard {
         Arc::clone(&self.published)
     }
 
+    /// The cluster of this node.
+    pub(crate) fn cluster(&self) -> Cluster {
+        self.cluster.clone()
+    }
+
     /// The leader, as far as this node knows; `None` if no leader is known.
     pub fn leader(&self) -> Option<NodeId> {
         self.published.leader()
@@ -173,9 +182,11 @@ impl Guard {
         while ended.changed().await.is_ok() {}
     }
 
-    /// Stops the guard, and returns when everything has ended. The servers stay as they are. It waits for running
-    /// hooks, and for those that have not run for an event yet, for at most 5 s.
+    /// Stops the guard, and returns when everything has ended. First it waits for requested switchovers and failovers that
+    /// are in progress, for at most 10 s. Then it waits for running hooks, and for those that have not run for an event yet, for
+    /// at most 5 s. After that the servers stay as they are.
     pub async fn stop(mut self) {
+        self.requests.finish_replacements().await;
         self.dispatcher.finish(HOOKS_STOP_LIMIT).await;
         self.tasks.stop().await;
     }

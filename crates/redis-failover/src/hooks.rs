@@ -257,7 +257,8 @@ impl Hook {
                 Target::Before(_) | Target::Handler(_) => true,
                 Target::Script(script) => script.path(group).is_some(),
                 Target::Webhook(webhook) => webhook.wants_group(group),
-                Target::Proxy { proxy, .. } => group.is_some_and(|group| proxy.serves(group)),
+                Target::Proxy { proxy, .. } => group
+                    .is_some_and(|group| unless_it_panics(|| proxy.serves(group)).unwrap_or(true)),
             }
     }
 
@@ -301,7 +302,8 @@ impl Hook {
     /// Releases everything that it holds in other programs, within this time.
     async fn close(&self, limit: Duration) {
         if let Some(proxy) = self.proxy() {
-            let _ = tokio::time::timeout(limit, proxy.close()).await;
+            let close = AssertUnwindSafe(async { proxy.close().await }).catch_unwind();
+            let _ = tokio::time::timeout(limit, close).await;
         }
     }
 
@@ -317,6 +319,11 @@ impl Hook {
     fn routes_clients(&self) -> bool {
         self.proxy().is_some() || self.is_script_of(ScriptKind::ClientReconfig)
     }
+}
+
+/// Calls a function of the host. Its panic would end the task that runs all hooks, or the loop.
+fn unless_it_panics<T>(call: impl FnOnce() -> T) -> Option<T> {
+    std::panic::catch_unwind(AssertUnwindSafe(call)).ok()
 }
 
 /// All events except the question before a failover.

@@ -143,9 +143,12 @@ pub mod policy {
 /// What is shown of a group: its instances, what is concluded of it, and its history.
 pub mod view {
     pub use failover_core::instance::Flavor;
-    pub use failover_core::record::{HistoryEntry, Kind, Outcome, RankedCandidate, Step};
+    pub use failover_core::record::{
+        GivenSettings, HistoryEntry, Kind, Outcome, RankedCandidate, Step,
+    };
     pub use failover_core::view::{
-        DiagnosisView, FencingView, GroupView, How, InstanceView, NodeView, State, StatusView,
+        DiagnosisView, FencingView, GroupView, How, InstanceView, NodeView, Severity, State,
+        StatusView,
     };
 }
 

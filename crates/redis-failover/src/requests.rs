@@ -1,9 +1,10 @@
 //! Requests of people and programs to the loop: from HTTP, the command line and host programs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::event::{Answer, RefusalCode, Request};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// Maximum number of requests that wait for the loop. Further ones are answered with "busy".
@@ -12,6 +13,9 @@ pub(crate) const REQUESTS_WAITING_MAX: usize = 256;
 /// Maximum time to wait for the end of a change of master. A replica that needs a full copy may take longer; the
 /// history shows the end then.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum number of requested changes of master that are in progress. No node has that many groups.
+const REPLACEMENTS_MAX: u32 = 1 << 20;
 
 /// How often a request is repeated, and the pause between: 1.5 s in total. An election with the default times takes 450
 /// to 600 ms, and a second one may be necessary.
@@ -54,19 +58,38 @@ pub(crate) struct QueuedRequest {
     /// Another node forwarded it to this one as the leader. It is not forwarded again.
     pub(crate) forwarded: bool,
     pub(crate) answer: oneshot::Sender<Answer>,
+    /// A change of master holds this until it is answered, also if its client has gone.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Hands requests to the loop.
 #[derive(Clone, Debug)]
 pub(crate) struct Requests {
     sender: mpsc::Sender<QueuedRequest>,
+    replacements: Arc<Semaphore>,
 }
 
 impl Requests {
     /// The channel for requests, and its receiving end for the loop.
     pub(crate) fn channel() -> (Self, mpsc::Receiver<QueuedRequest>) {
         let (sender, receiver) = mpsc::channel(REQUESTS_WAITING_MAX);
-        (Self { sender }, receiver)
+        let replacements = Arc::new(Semaphore::new(REPLACEMENTS_MAX as usize));
+        (Self { sender, replacements }, receiver)
+    }
+
+    /// Refuses further changes of master, and waits for the running ones. In the middle of a switchover a group has no master.
+    pub(crate) async fn finish_replacements(&self) {
+        // The semaphore is fair: while this waits, it gives out no permit.
+        let all =
+            timeout(REPLACEMENT_TIMEOUT, self.replacements.acquire_many(REPLACEMENTS_MAX)).await;
+        self.replacements.close();
+        if all.is_err() {
+            tracing::error!(
+                "this node stops although a requested change of master has not ended within {} s; if no other node continues \
+                 it, check the roles of the servers",
+                REPLACEMENT_TIMEOUT.as_secs()
+            );
+        }
     }
 
     /// Sends a request, and waits until it is committed or refused.
@@ -106,16 +129,18 @@ impl Requests {
     /// `None` if the loop took the request and ended without an answer.
     async fn send_once(&self, request: Request, forwarded: bool) -> Option<Answer> {
         let (answer, receiver) = oneshot::channel();
-        if self.sender.try_send(QueuedRequest { request, forwarded, answer }).is_err() {
-            return Some(Answer::Refused {
-                code: RefusalCode::Busy,
-                message:
-                    "too many requests are waiting, or the program is stopping; nothing was done"
-                        .to_owned(),
-            });
+        let replaces = matches!(request, Request::Switchover { .. } | Request::Failover { .. });
+        let permit = replaces.then(|| Arc::clone(&self.replacements).try_acquire_owned());
+        let Ok(permit) = permit.transpose() else { return Some(busy("this node is stopping")) };
+        if self.sender.try_send(QueuedRequest { request, forwarded, answer, permit }).is_err() {
+            return Some(busy("too many requests are waiting, or the program is stopping"));
         }
         receiver.await.ok()
     }
+}
+
+fn busy(why: &str) -> Answer {
+    Answer::Refused { code: RefusalCode::Busy, message: format!("{why}; nothing was done") }
 }
 
 fn stopping() -> Answer {

@@ -81,7 +81,8 @@ impl Builder {
     /// after 1 s, 2 s, 4 s and so on up to every 5 minutes, for a day. If this node ends or loses the leadership, the
     /// next leader calls its own handler. Both may do so; the calls have the same [`HookCall::id`] then. Events of one
     /// group come one at a time, and the first attempts are in order. A repeated call may come after a newer event,
-    /// which [`HookCall::epoch`] shows. No handler delays a failover or another handler.
+    /// which [`HookCall::epoch`] shows. No handler delays a failover or another handler, as long as it does not block
+    /// its thread. For [`HookEvent::BeforeFailover`] it is never called: use [`Self::before_failover`].
     ///
     /// ```no_run
     /// # use redis_failover::{Guard, HookEvent, config::Config};
@@ -127,8 +128,8 @@ impl Builder {
         self.notices.subscribe()
     }
 
-    /// Starts the guard inside the runtime of the caller. When it returns, the configured groups are registered and
-    /// shown, though no server may have answered yet.
+    /// Starts the guard inside the runtime of the caller. Without a broker, the configured groups are shown when it
+    /// returns, though no server may have answered yet. With a broker they appear later, when a node leads.
     ///
     /// Each instance needs a connection, and a second one while its state is in doubt. The limit of open files
     /// (`RLIMIT_NOFILE`) belongs to the host and is not changed: raise it before the start, as the program does. Groups

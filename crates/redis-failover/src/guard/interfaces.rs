@@ -2,6 +2,9 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::thread;
+
+use tokio::sync::oneshot;
 
 use super::engine::Engine;
 use crate::auth::Access;
@@ -112,10 +115,17 @@ fn serve_fronts(
     }
     let (stopped, counter) =
         (tasks.signal().subscribe(), Arc::clone(&engine.published.connections().front));
-    tasks.push(tokio::task::spawn_blocking(move || {
+    let (running, ended) = oneshot::channel::<()>();
+    // A blocking task would keep the host's runtime from ending while the guard is alive.
+    let started = thread::Builder::new().name("fronts".to_owned()).spawn(move || {
         let certificates = certificates.map(Certificates::without_login);
         front::serve(fronts, true, certificates.as_ref(), &counter, stopped);
-    }));
+        drop(running);
+    });
+    if let Err(error) = started {
+        tracing::error!("the fronts serve no clients: cannot start a thread: {error}");
+    }
+    tasks.push(tokio::spawn(async { drop(ended.await) }));
 }
 
 #[cfg(feature = "http")]

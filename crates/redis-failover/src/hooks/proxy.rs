@@ -31,8 +31,10 @@ pub type ProxyFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 ///         Box::pin(async move {
 ///             let Some(change) = update.call().master_change() else { return Ok(()) };
 ///             update.check().map_err(ProxyError::Retry)?;
-///             std::fs::write("master.txt", change.new_master.to_string())
-///                 .map_err(|error| ProxyError::Retry(format!("cannot write master.txt: {error}")))
+///             let master = change.new_master.to_string();
+///             let write = tokio::task::spawn_blocking(|| std::fs::write("master.txt", master));
+///             let written = write.await.unwrap_or_else(|panic| Err(panic.into()));
+///             written.map_err(|error| ProxyError::Retry(format!("cannot write master.txt: {error}")))
 ///         })
 ///     }
 /// }
@@ -48,12 +50,12 @@ pub trait Proxy: Send + Sync + 'static {
         vec![HookEvent::AfterFailover, HookEvent::Switchover]
     }
 
-    /// Whether it routes clients to this group; by default to all.
+    /// Whether it routes clients to this group; by default to all. A panic counts as `true`.
     fn serves(&self, _group: &GroupName) -> bool {
         true
     }
 
-    /// Whether updates of different groups may run at the same time; by default they may.
+    /// Whether updates of different groups may run at the same time; by default they may. A panic counts as `false`.
     fn is_concurrent(&self) -> bool {
         true
     }

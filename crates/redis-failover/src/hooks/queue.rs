@@ -163,7 +163,11 @@ impl HookQueue {
         let overlaps = self.hook.is_script_of(ScriptKind::Notification);
         let room = match &self.hook.target {
             Target::Script(_) => self.running < SCRIPTS_RUNNING_MAX,
-            Target::Proxy { proxy, .. } if !proxy.is_concurrent() => self.running == 0,
+            Target::Proxy { proxy, .. }
+                if super::unless_it_panics(|| proxy.is_concurrent()) != Some(true) =>
+            {
+                self.running == 0
+            }
             Target::Before(_) | Target::Handler(_) | Target::Webhook(_) | Target::Proxy { .. } => {
                 self.running < RUNNING_MAX
             }

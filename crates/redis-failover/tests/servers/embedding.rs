@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use common::{Group, PATIENCE, Server, ServerKind, now, wait_until};
-use redis_failover::config::{BrokerKind, Config, GroupConfig, WebhookConfig};
+use futures_util::FutureExt as _;
+use redis_failover::config::{BrokerKind, Config, FrontConfig, GroupConfig, WebhookConfig};
 use redis_failover::policy::Policy;
 use redis_failover::view::{GroupView, HistoryEntry, Outcome, State, StatusView};
 use redis_failover::{
@@ -645,6 +646,58 @@ async fn nothing_global_is_touched() {
     #[cfg(feature = "https")]
     assert!(rustls::crypto::CryptoProvider::get_default().is_none());
     assert!(!tracing::dispatcher::has_been_set(), "no test of this file sets one either");
+    guard.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stop_finishes_a_switchover_although_nobody_waits_for_its_answer() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let guard = Guard::builder(for_switchovers(&group.master)).start().await.expect("it starts");
+    let name = wait_until_healthy(&guard, &group).name.clone();
+    assert!(guard.switchover(&name, None, Duration::from_secs(5), false).now_or_never().is_none());
+    guard.stop().await;
+    assert_eq!([group.master.role(), group.replicas[0].role()], ["slave", "master"]);
+}
+
+#[test]
+fn a_guard_with_a_front_does_not_keep_its_runtime_from_ending() {
+    let host = std::thread::spawn(|| {
+        let front = FrontConfig::new("127.0.0.1:0".parse().expect("an address"), "cache");
+        let config = Config { fronts: vec![front], ..config(&[]) };
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        runtime.block_on(Guard::builder(config).start()).expect("it starts")
+    });
+    wait_until("the runtime has ended", PATIENCE, || host.is_finished().then_some(()));
+    host.join().expect("it did not panic");
+}
+
+/// Panics in the methods that are called outside an update.
+struct Fragile;
+
+impl Proxy for Fragile {
+    fn update<'a>(&'a self, _: &'a ProxyUpdate<'a>) -> ProxyFuture<'a, Result<(), ProxyError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn serves(&self, _: &GroupName) -> bool {
+        panic!("this proxy panics on purpose")
+    }
+
+    fn is_concurrent(&self) -> bool {
+        panic!("this proxy panics on purpose")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_proxy_that_panics_outside_its_update_stops_no_hook() {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let builder = Guard::builder(config(&[&group.master])).proxy(Fragile);
+    let guard = builder.after_failover(|_| async { Ok(()) }).start().await.expect("it starts");
+    wait_until_healthy(&guard, &group);
+    group.master.kill9();
+    wait_until("both hooks were called", PATIENCE, || {
+        guard.hooks().iter().map(|hook| hook.delivered).eq([1, 1]).then_some(())
+    });
     guard.stop().await;
 }
 
