@@ -55,6 +55,11 @@ impl ClusterView {
     pub(crate) fn voters(&self) -> impl Iterator<Item = &MemberView> {
         self.members.iter().filter(|member| member.role != MemberRole::Learner)
     }
+
+    /// The voters that cannot take part in decisions.
+    pub(crate) fn absent_voters(&self) -> impl Iterator<Item = &MemberView> {
+        self.voters().filter(|member| !member.reachable)
+    }
 }
 
 /// How long the other members take to answer, and how long they may.
@@ -91,6 +96,7 @@ impl Cluster {
                     last_contact_ms: Some(0),
                     log_index: None,
                     reachable: true,
+                    problem: None,
                 }],
                 problem: None,
                 timing: Timing::default(),

@@ -91,25 +91,25 @@ impl Log {
     /// Logs how many lines were lost. Runs until it is dropped.
     pub(crate) fn report_lost_lines(&self) -> impl Future<Output = ()> + use<> {
         let (unread, unwritten) = (self.unread_lines.clone(), Arc::clone(&self.unwritten_lines));
-        let mut told = [0; 2];
+        let (mut reported_unread, mut reported_unwritten) = (0, 0);
         async move {
             loop {
                 tokio::time::sleep(LOST_LINES_INTERVAL).await;
-                let lost = [unread.dropped_lines(), unwritten.load(Ordering::Relaxed)];
-                if lost[0] > told[0] {
-                    let more = lost[0] - told[0];
+                let more = unread.dropped_lines() - reported_unread;
+                if more > 0 {
                     tracing::warn!(
                         "{more} lines of this log were lost: standard error was not read in time"
                     );
+                    reported_unread += more;
                 }
                 // This line may be lost too. It is then repeated, so it has the total.
-                if lost[1] > told[1] {
+                let total = unwritten.load(Ordering::Relaxed);
+                if total > reported_unwritten {
                     tracing::warn!(
-                        "{} lines of this log were lost since the start: it could not be written",
-                        lost[1]
+                        "{total} lines of this log were lost since the start: it could not be written"
                     );
+                    reported_unwritten = total;
                 }
-                told = lost;
             }
         }
     }

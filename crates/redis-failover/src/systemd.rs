@@ -2,7 +2,6 @@
 //!
 //! A thread of its own does that, because systemd may be slow to answer.
 
-use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
@@ -10,6 +9,7 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 
 use crate::Guard;
+use crate::cluster::Cluster;
 use crate::http::problems;
 use crate::plural::counted;
 use crate::published::Published;
@@ -45,10 +45,10 @@ impl Systemd {
             return Self { thread: None };
         }
         let (sender, changes) = mpsc::channel();
-        let published = guard.published();
-        let started = thread::Builder::new()
-            .name("systemd".to_owned())
-            .spawn(move || NotifySocket { is_failing: false }.follow(&published, &changes));
+        let (published, cluster) = (guard.published(), guard.cluster());
+        let started = thread::Builder::new().name("systemd".to_owned()).spawn(move || {
+            NotifySocket { is_failing: false }.follow(&published, &cluster, &changes)
+        });
         if let Err(error) = &started {
             tracing::error!("cannot notify systemd that the program is running: {error}");
         }
@@ -88,10 +88,15 @@ struct NotifySocket {
 
 impl NotifySocket {
     /// Runs until the program drops its end of the channel.
-    fn follow(mut self, published: &Arc<Published>, changes: &Receiver<ServiceChange>) {
+    fn follow(
+        mut self,
+        published: &Published,
+        cluster: &Cluster,
+        changes: &Receiver<ServiceChange>,
+    ) {
         let watchdog = sd_notify::watchdog_enabled();
         let pause = watchdog.map_or(STATUS_INTERVAL_MAX, |limit| limit / 4);
-        self.notify(&[NotifyState::Ready, NotifyState::Status(&status(published))]);
+        self.notify(&[NotifyState::Ready, NotifyState::Status(&status(published, cluster))]);
         loop {
             match changes.recv_timeout(pause.min(STATUS_INTERVAL_MAX)) {
                 Ok(ServiceChange::Reloading) => {
@@ -109,7 +114,7 @@ impl NotifySocket {
                     if watchdog.is_some_and(|limit| published.since_last_round() < limit / 2) {
                         self.notify(&[NotifyState::Watchdog]);
                     }
-                    self.notify(&[NotifyState::Status(&status(published))]);
+                    self.notify(&[NotifyState::Status(&status(published, cluster))]);
                 }
             }
         }
@@ -125,14 +130,14 @@ impl NotifySocket {
 }
 
 /// One line with the leader, the number of groups, and the problems.
-fn status(published: &Published) -> String {
+fn status(published: &Published, cluster: &Cluster) -> String {
     let leader = match published.leader() {
         Some(leader) if leader == *published.node() => "this node leads".to_owned(),
         Some(leader) => format!("{leader} leads"),
         None => "no node leads".to_owned(),
     };
     let groups = counted(published.len(), "group");
-    let problems = problems(published);
+    let problems = problems(published, cluster);
     let wrong = match &problems[..] {
         [] => "no problems".to_owned(),
         [only] => only.clone(),

@@ -21,7 +21,21 @@ pub(crate) struct MemberView {
     pub(crate) last_contact_ms: Option<u64>,
     /// The index of its newest log entry.
     pub(crate) log_index: Option<u64>,
+    /// Whether it answers and can take part in decisions.
     pub(crate) reachable: bool,
+    /// Why it cannot take part although it answers. Missing otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) problem: Option<&'static str>,
+}
+
+impl MemberView {
+    /// Its name, and why it is not reachable.
+    pub(crate) fn describe_absence(&self) -> String {
+        match self.problem {
+            Some(problem) => format!("{} answers, but {problem}", self.id),
+            None => format!("{} does not answer", self.id),
+        }
+    }
 }
 
 /// The role of a member in the cluster.

@@ -92,6 +92,7 @@ pub(super) struct ShownMember {
     pub(super) role: String,
     pub(super) last_contact_ms: Option<u64>,
     pub(super) reachable: bool,
+    pub(super) problem: Option<String>,
 }
 
 impl ShownCluster {

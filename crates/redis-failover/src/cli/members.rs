@@ -20,8 +20,6 @@ const ADD: &str = "add";
 const REMOVE: &str = "remove";
 const ADDR: &str = "addr";
 const REPLACES: &str = "replaces";
-/// Nodes ask each other once a second.
-const JUST_HEARD_MS: u64 = 1_500;
 
 pub(super) fn command() -> Command {
     let addr = |help: &'static str| Arg::new(ADDR).value_name("ADDR").required(true).help(help);
@@ -122,17 +120,15 @@ fn table(members: &[ShownMember]) -> Table {
         let heard = member.last_contact_ms.map(|ms| age(Duration::from_millis(ms)));
         let state = match (member.reachable, heard) {
             (true, _) => Text::new("answers", Tone::Good),
-            // Its disk hangs, or it refuses the messages of Raft.
-            (false, _) if member.last_contact_ms.is_some_and(|ms| ms < JUST_HEARD_MS) => {
-                Text::new("NOT USABLE", Tone::Bad)
-            }
+            (false, _) if member.problem.is_some() => Text::new("NOT USABLE", Tone::Bad),
             (false, Some(heard)) => Text::new(format!("SILENT for {heard}"), Tone::Bad),
             (false, None) => Text::new("SILENT", Tone::Bad),
         };
         let http = member.http.as_ref().map_or("unknown".to_owned(), ToString::to_string);
         let cells =
             vec![state, member.id.as_str().into(), member.role.as_str().into(), http.into()];
-        Row { cells, notes: Vec::new() }
+        let note = |problem| Text::new(format!("It answers, but {problem}."), Tone::Bad);
+        Row { cells, notes: member.problem.iter().map(note).collect() }
     };
     Table {
         heading: vec!["STATE", "NODE", "ROLE", "HTTP"],
@@ -146,24 +142,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_node_comes_first() {
+    fn nodes_with_problems_come_first() {
         let member = |id: &str, role: &str, reachable| ShownMember {
             id: id.to_owned(),
             http: "10.0.0.1:11000".parse().ok(),
             role: role.to_owned(),
             last_contact_ms: Some(130_000),
             reachable,
+            problem: None,
         };
         let members = [
             member("a:1", "follower", true),
             member("b:1", "leader", true),
             member("c:1", "follower", false),
+            ShownMember {
+                problem: Some("its disk hangs".to_owned()),
+                ..member("d:1", "follower", false)
+            },
         ];
         assert_eq!(
             table(&members).lines(&Output::for_tests(80)),
             [
                 "STATE             NODE  ROLE      HTTP",
                 "SILENT for 2 min  c:1   follower  10.0.0.1:11000",
+                "NOT USABLE        d:1   follower  10.0.0.1:11000",
+                "  It answers, but its disk hangs.",
                 "answers           b:1   leader    10.0.0.1:11000",
                 "answers           a:1   follower  10.0.0.1:11000",
             ]

@@ -30,6 +30,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Maximum time for the leader to change the members. It is longer than the leader's own limit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
+const DISK_HANGS: &str = "its disk hangs";
+const IGNORES_RAFT: &str = "it does not accept the messages of Raft";
+
 /// How many answers of a member are timed. The quickest counts, because any of them may meet a busy moment.
 const TIMED_ANSWERS: usize = 5;
 
@@ -158,7 +161,8 @@ impl MultiNodeCluster {
     fn fill_in_status(&self, member: &mut MemberView, now: Time) {
         if member.id == self.me {
             member.http = self.http.clone();
-            member.reachable &= !self.disk_hangs();
+            member.problem = self.disk_hangs().then_some(DISK_HANGS);
+            member.reachable &= member.problem.is_none();
             return;
         }
         let answer = self.statuses().get(&member.id).cloned();
@@ -167,14 +171,22 @@ impl MultiNodeCluster {
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         member.http = status.http();
         member.log_index = member.log_index.max(Some(status.log_index));
-        member.last_contact_ms =
-            Some(member.last_contact_ms.map_or(age_ms, |contact| contact.min(age_ms)));
-        // A node that answers may still refuse the messages of Raft. Only the leader sends these to all members.
-        let leads_raft = matches!(self.broker, Broker::Raft(_))
-            && self.broker.leader().as_ref() == Some(&self.me);
-        if age < SILENCE_MAX {
-            member.reachable = (member.reachable || !leads_raft) && !status.disk_hangs;
+        let broker_contact = member.last_contact_ms.map(Duration::from_millis);
+        member.last_contact_ms = Some(member.last_contact_ms.unwrap_or(age_ms).min(age_ms));
+        if age >= SILENCE_MAX {
+            return;
         }
+        // Only the leader sends the messages of Raft to all members.
+        let misses_raft = !member.reachable
+            && matches!(self.broker, Broker::Raft(_))
+            && self.broker.leader().as_ref() == Some(&self.me);
+        // The last answer of a member that has just died is about as old as its last message of Raft.
+        let answered_later = broker_contact.is_none_or(|contact| contact > age + STATUS_TIMEOUT);
+        member.reachable = !misses_raft && !status.disk_hangs;
+        member.problem = match status.disk_hangs {
+            true => Some(DISK_HANGS),
+            false => (misses_raft && answered_later).then_some(IGNORES_RAFT),
+        };
     }
 
     pub(super) fn neighbours(&self) -> Vec<Neighbour> {

@@ -15,6 +15,7 @@ use failover_core::view::{GroupView, StatusView};
 use serde::Serialize;
 
 use super::{ApiState, HEALTH_PROBLEMS_MAX, reply};
+use crate::cluster::Cluster;
 use crate::open_files::instance_capacity;
 use crate::published::Published;
 use crate::reverted_roles::reverted_role_warning;
@@ -45,14 +46,14 @@ pub(super) async fn show(State(context): State<ApiState>) -> Response<Body> {
         leader,
         broker: published.broker(),
         groups: published.len(),
-        problems: problems(published),
+        problems: problems(published, &context.cluster),
     };
     let status = if ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     reply::json(status, &health)
 }
 
-/// The problems, a sentence each: first those of the node, then those of its groups.
-pub(crate) fn problems(published: &Published) -> Vec<String> {
+/// The problems, a sentence each: first those of this node, then of other nodes, then of the groups.
+pub(crate) fn problems(published: &Published, cluster: &Cluster) -> Vec<String> {
     let groups = published.groups();
     let still = published.since_last_round();
     let mut problems = Vec::new();
@@ -67,6 +68,7 @@ pub(crate) fn problems(published: &Published) -> Vec<String> {
         ));
     }
     problems.extend(capacity_problem(published));
+    problems.extend(absence_problems(published, cluster));
     problems.extend(groups.iter().filter_map(|group| halt_or_pause_problem(group)));
     let now = published.now();
     problems.extend(groups.iter().filter_map(|group| {
@@ -102,6 +104,13 @@ fn capacity_problem(published: &Published) -> Option<String> {
             room.instances_max, room.why
         )
     })
+}
+
+/// The other nodes that cannot take part in decisions. The groups stay healthy until one more is lost.
+fn absence_problems(published: &Published, cluster: &Cluster) -> Vec<String> {
+    let view = cluster.view();
+    let others = view.absent_voters().filter(|member| member.id != *published.node());
+    others.map(|member| format!("the node {}; check its log", member.describe_absence())).collect()
 }
 
 fn is_healthy(group: &GroupView) -> bool {

@@ -136,11 +136,24 @@ fn without_a_leader_a_write_is_refused_and_never_done() {
         assert_eq!(node.get("/master").body, kept, "reads are answered");
         let health = node.get("/v1/health");
         assert_eq!((health.status, &health.json["leader"]), (503, &Value::Null));
+        let members = cluster.members(survivor);
+        assert!(members.iter().all(|member| member["role"] != "leader"), "{members:?}");
+        let wait_for_missing = |cluster: &Cluster, count: usize| {
+            wait_until("its health names the missing nodes", PATIENCE, || {
+                let health = cluster.node(survivor).get("/v1/health").body;
+                let is_named = |node: &&usize| {
+                    health.contains(&format!("the node {} does not answer", cluster.id(**node)))
+                };
+                (dead.iter().filter(is_named).count() == count).then_some(())
+            });
+        };
+        wait_for_missing(&cluster, 2);
 
-        for node in dead {
-            cluster.start(node);
+        for node in &dead {
+            cluster.start(*node);
         }
         cluster.leader_of_all();
+        wait_for_missing(&cluster, 0);
         cluster.wait_masters(&[&kept], PATIENCE);
         holds("what was refused is not done", || {
             (0..3).all(|node| cluster.masters(node) == [kept.as_str()])

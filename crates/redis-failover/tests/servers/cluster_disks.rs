@@ -83,7 +83,9 @@ fn no_node_counts_on_a_follower_whose_disk_hangs() {
         for node in 0..3 {
             wait_until("the node counts the usable members", PATIENCE, || {
                 let members = cluster.node(node).get("/v1/cluster").body;
-                (members.matches(r#""reachable":true"#).count() == count).then_some(())
+                let explained = members.matches(r#""problem":"its disk hangs""#).count();
+                let reachable = members.matches(r#""reachable":true"#).count();
+                ((reachable, explained) == (count, 3 - count)).then_some(())
             });
         }
     };

@@ -45,6 +45,7 @@ impl ExternalBroker {
                     .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
                 log_index: is_own.then(|| self.log_index()),
                 reachable: present.is_some() && !unreached.contains_key(id),
+                problem: None,
             }
         };
         state.members().iter().map(view).collect()

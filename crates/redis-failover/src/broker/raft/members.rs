@@ -41,6 +41,8 @@ impl RaftBroker {
         let (network, now) = (&running.network, running.network.clock.now());
         let membership = seen.membership_config.membership();
         let voters: BTreeSet<MemberId> = membership.voter_ids().collect();
+        // Raft remembers the last leader until there is another, also if that has long lost its majority.
+        let leader = self.leader_addr().and(seen.current_leader);
         let mut members: Vec<MemberView> = membership
             .nodes()
             .map(|(id, member)| {
@@ -53,7 +55,7 @@ impl RaftBroker {
                     addr: Some(member.addr.clone()),
                     http: None,
                     role: match voters.contains(id) {
-                        true if seen.current_leader == Some(*id) => MemberRole::Leader,
+                        true if leader == Some(*id) => MemberRole::Leader,
                         true => MemberRole::Follower,
                         false => MemberRole::Learner,
                     },
@@ -65,6 +67,7 @@ impl RaftBroker {
                         replicated.map(|last| last.index)
                     },
                     reachable: age.is_some_and(|age| age < network.election_max * 2),
+                    problem: None,
                 }
             })
             .collect();

@@ -7,10 +7,6 @@ use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, common_host, listed};
 use crate::broker::MemberView;
 
-fn voters<'a>(case: &Case<'a>) -> Vec<&'a MemberView> {
-    case.cluster.voters().collect()
-}
-
 const LONG_DOWN_TIME_SECS: u64 = 500;
 
 const MORE_NODES: &str =
@@ -20,7 +16,7 @@ pub(super) fn number(case: &Case<'_>) -> Vec<Finding> {
     let one = |severity, code, message: &str| {
         vec![Finding::new(severity, code, None, message, MORE_NODES)]
     };
-    match voters(case).len() {
+    match case.cluster.voters().count() {
         1 => one(
             FindingSeverity::Info,
             Code::SingleNode,
@@ -37,7 +33,7 @@ pub(super) fn number(case: &Case<'_>) -> Vec<Finding> {
 }
 
 pub(super) fn quorum(case: &Case<'_>) -> Vec<Finding> {
-    let (voters, quorum) = (voters(case).len(), case.group.quorum);
+    let (voters, quorum) = (case.cluster.voters().count(), case.group.quorum);
     let majority = voters / 2 + 1;
     if voters > 2 && quorum >= voters {
         return vec![Finding::new(
@@ -77,17 +73,13 @@ fn use_majority(case: &Case<'_>) -> String {
 }
 
 pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {
-    let voters = voters(case);
-    let away: Vec<String> = voters
-        .iter()
-        .filter(|member| !member.reachable)
-        .map(|member| member.id.to_string())
-        .collect();
+    let voters = case.cluster.voters().count();
+    let away: Vec<_> = case.cluster.absent_voters().map(MemberView::describe_absence).collect();
     if away.is_empty() {
         return Vec::new();
     }
-    let left = voters.len() - away.len();
-    let needed = case.group.quorum.max(voters.len() / 2 + 1);
+    let left = voters - away.len();
+    let needed = case.group.quorum.max(voters / 2 + 1);
     let (severity, means) = if left < needed {
         (
             FindingSeverity::Error,
@@ -102,9 +94,8 @@ pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {
         (FindingSeverity::Warning, format!("{} more may go down", left - needed))
     };
     let message = format!(
-        "{} of {} nodes cannot be reached from here or have a disk that hangs ({}): {means}",
+        "{} of {voters} nodes cannot take part in decisions ({}): {means}",
         away.len(),
-        voters.len(),
         listed(&away)
     );
     let fix = "start the nodes that do not run, and check their logs, their disks and the network to them; remove a node \
@@ -137,9 +128,8 @@ pub(super) fn down_time(case: &Case<'_>) -> Vec<Finding> {
 }
 
 pub(super) fn one_host(case: &Case<'_>) -> Vec<Finding> {
-    let addrs: Vec<&Addr> =
-        voters(case).into_iter().filter_map(|member| member.addr.as_ref()).collect();
-    let Some(host) = common_host(addrs.into_iter()) else { return Vec::new() };
+    let addrs = case.cluster.voters().filter_map(|member| member.addr.as_ref());
+    let Some(host) = common_host(addrs) else { return Vec::new() };
     vec![Finding::new(
         FindingSeverity::Warning,
         Code::NodesOnOneHost,

@@ -64,6 +64,7 @@ impl TestGroup {
             last_contact_ms: Some(1),
             log_index: None,
             reachable: true,
+            problem: None,
         });
         let cluster = ClusterView {
             broker: "raft",
@@ -214,7 +215,10 @@ fn the_nodes_are_counted() {
     let found = ward.assert_only(Code::NodeUnreachable, FindingSeverity::Warning, None);
     assert!(found.message.contains("if one more goes down"), "{}", found.message);
     ward.cluster.members[1].reachable = false;
-    ward.assert_only(Code::NodeUnreachable, FindingSeverity::Error, None);
+    ward.cluster.members[1].problem = Some("its disk hangs");
+    let found = ward.assert_only(Code::NodeUnreachable, FindingSeverity::Error, None);
+    let causes = "10.1.0.1:9 does not answer and 10.1.0.2:9 answers, but its disk hangs";
+    assert!(found.message.contains(causes), "{}", found.message);
 
     let mut ward = TestGroup::healthy();
     for (number, member) in ward.cluster.members.iter_mut().enumerate() {

@@ -81,12 +81,17 @@ function members() {
       { key: member.id },
       el('th', { scope: 'row' }, isElsewhere ? el('a', { href: pageOf(member.http) }, member.id) : member.id),
       el('td', {}, member.role),
-      el('td', {}, el('span', { class: `mark ${kind}` }), member.reachable ? 'answers' : 'does not answer'),
+      el('td', {}, el('span', { class: `mark ${kind}` }), condition(member)),
       el('td', {}, contact(member)),
     );
   };
   const head = ['node', 'role', 'state', 'contact'].map((name) => el('th', { scope: 'col' }, name));
   return el('table', { class: 'members' }, el('thead', {}, el('tr', {}, head)), el('tbody', {}, state.members.map(line)));
+}
+
+function condition({ reachable, problem }) {
+  if (problem) return `answers, but ${problem}`;
+  return reachable ? 'answers' : 'does not answer';
 }
 
 function contact({ id, last_contact_ms: ms }) {

@@ -21,6 +21,7 @@ fn view() -> ClusterView {
         last_contact_ms: Some(u64::from(n)),
         log_index: Some(7),
         reachable: true,
+        problem: None,
     };
     let unknown = MemberView {
         id: NodeId::new("[::1]:12002"),
@@ -30,6 +31,7 @@ fn view() -> ClusterView {
         last_contact_ms: None,
         log_index: None,
         reachable: false,
+        problem: None,
     };
     let members = vec![member(0, MemberRole::Leader), member(1, MemberRole::Follower), unknown];
     ClusterView { broker: "raft", term: Some(3), members, problem: None, timing: Timing::default() }
