@@ -40,20 +40,20 @@ impl LastAnswers {
     }
 
     /// What to give a library that resolves names itself: `addr`, or its last addresses if the name server is slow or fails.
-    ///
-    /// # Errors
-    /// If the lookup failed, and no earlier answer is known.
     #[cfg(not(redis_failover_no_zookeeper))]
-    pub(crate) async fn usable(&self, addr: &str) -> io::Result<Vec<String>> {
+    pub(crate) async fn usable(&self, addr: &str) -> Vec<String> {
         let last = self.of(addr);
         let found = timeout(LOOKUP_PATIENCE, last.clone().renew(addr.to_owned())).await;
-        match (found, last.get()) {
-            (Ok(Err(_)) | Err(_), sockets) if !sockets.is_empty() => {
-                Ok(sockets.iter().map(ToString::to_string).collect())
-            }
-            (Ok(Err(error)), _) => Err(error),
-            (Ok(Ok(_)) | Err(_), _) => Ok(vec![addr.to_owned()]),
+        match last.get() {
+            sockets if sockets.is_empty() || matches!(found, Ok(Ok(_))) => vec![addr.to_owned()],
+            sockets => sockets.iter().map(ToString::to_string).collect(),
         }
+    }
+
+    /// Whether [`Self::usable`] has found an address for it.
+    #[cfg(not(redis_failover_no_zookeeper))]
+    pub(crate) fn knows(&self, addr: &str) -> bool {
+        !self.of(addr).get().is_empty()
     }
 
     /// Looks these servers up in advance, because the name server may fail together with the one in use. Never returns.

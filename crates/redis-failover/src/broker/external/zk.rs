@@ -10,7 +10,6 @@ mod relay;
 mod resume;
 mod watch;
 
-use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -70,8 +69,16 @@ impl ZkSession {
         let last_session = place.last_session.clone();
         let ((client, candidacy), relay) = match &place.tls {
             None => {
-                let usable = usable_servers(place).await?;
-                (last_session.connect(connector, &usable).await.map_err(no_session)?, None)
+                let usable = place.servers.iter().map(|server| place.names.usable(server));
+                let usable = join_all(usable).await.concat().join(",");
+                let connected = last_session.connect(connector, &usable).await;
+                // The library reports this as a timeout.
+                if connected.is_err() && !place.servers.iter().any(|it| place.names.knows(it)) {
+                    return Err(format!(
+                        "cannot find ZooKeeper at {servers}: no name resolves; check zk_addr and the name server"
+                    ));
+                }
+                (connected.map_err(no_session)?, None)
             }
             Some(tls) => {
                 let relay = TlsRelay::open(&place.servers, &place.names, tls).await?;
@@ -372,17 +379,6 @@ fn sequence(name: &str) -> u64 {
 /// The numbers of ZooKeeper are signed, but never negative.
 fn number(zxid: i64) -> u64 {
     u64::try_from(zxid).unwrap_or_default()
-}
-
-/// The servers for the client library, which would report a name that does not resolve as a timeout.
-async fn usable_servers(place: &ZkPlace) -> Result<String, String> {
-    let found = join_all(place.servers.iter().map(|server| place.names.usable(server))).await;
-    if let (Some(Err(error)), true) = (found.first(), found.iter().all(Result::is_err)) {
-        return Err(format!("cannot find ZooKeeper at {}: {error}", place.servers.join(",")));
-    }
-    // The library keeps this list for the whole session, and a name may appear later.
-    let or_name = |(found, name): (io::Result<_>, &String)| found.unwrap_or(vec![name.clone()]);
-    Ok(found.into_iter().zip(&place.servers).flat_map(or_name).collect::<Vec<_>>().join(","))
 }
 
 fn to_json(value: &impl serde::Serialize) -> Vec<u8> {
