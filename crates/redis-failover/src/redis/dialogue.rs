@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use failover_core::addr::Addr;
 use failover_core::event::{Health, ProbeSeq, Probed};
-use failover_core::instance::{Facts, Fence, Memory, MinReplicas, ReplicationId};
+use failover_core::instance::{Facts, Fence, Link, Memory, MinReplicas, ReplicationId, Role};
 use failover_core::node::GroupName;
 use failover_core::time::Time;
 
@@ -79,6 +79,10 @@ pub(super) struct Dialogue {
     ping_period_secs: Option<u32>,
     /// Whether it keeps no append-only file. It is asked as long as this is `None`.
     has_no_log: Option<bool>,
+    /// Whether its last answer showed a full copy. It is then asked whether it loads data.
+    is_copying: bool,
+    /// Its answer to that question in the current probe.
+    is_loading: Option<bool>,
     /// The address of the socket, if the server was reached by a name.
     resolved_addr: Option<Arc<Addr>>,
     /// Its last known replication history.
@@ -117,6 +121,8 @@ impl Dialogue {
             resolved_addr: None,
             ping_period_secs: None,
             has_no_log: None,
+            is_copying: false,
+            is_loading: None,
             keys: KeyCount::default(),
             memory_asked_at: None,
             memory: None,
@@ -221,6 +227,7 @@ impl Dialogue {
             }
             ExpectedReply::Persistence => {
                 self.has_no_log = frame.text().map_or(Some(false), info::has_no_log);
+                self.is_loading = frame.text().map(info::is_loading);
             }
             ExpectedReply::PingPeriod => {
                 self.ping_period_secs = setting(&frame).and_then(|secs| secs.parse().ok());
@@ -328,7 +335,7 @@ impl Dialogue {
             .take()
             .unwrap_or_else(|| Err("it skipped an answer".to_owned()))
             .map_err(Broken::Garbage)?;
-        let socket = self.resolved_addr.clone();
+        let (socket, is_loading) = (self.resolved_addr.clone(), self.is_loading.take());
         if let Some(refusal) = frame.refusal() {
             // A server that is busy or refuses the login also reports it here. One that only refuses this command is
             // treated like a refused login.
@@ -345,9 +352,16 @@ impl Dialogue {
         let Some(server) = &self.server else {
             return Ok(Probed::Replied { health, facts: None, socket });
         };
-        let Replication { mut facts, fence, health: by_info, is_announced } =
+        let Replication { mut facts, fence, health: by_info, is_announced, stalled_link } =
             info::replication(text, server, self.history.as_ref(), asked_at)
                 .map_err(|error| Broken::Garbage(error.to_string()))?;
+        self.is_copying = matches!(facts.role, Role::Replica { link: Link::Syncing, .. })
+            && !server.commands.has_split_state;
+        if let (Role::Replica { link, .. }, Some(stalled), Some(false)) =
+            (&mut facts.role, stalled_link, is_loading)
+        {
+            *link = stalled;
+        }
         self.history.clone_from(&facts.replication_id);
         if let Some(announcement) = &mut self.announcement {
             announcement.note(is_announced);

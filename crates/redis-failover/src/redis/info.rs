@@ -134,6 +134,11 @@ pub(crate) fn has_no_log(text: &[u8]) -> Option<bool> {
     (!says(("loading", "1"))).then(|| says(("aof_enabled", "0")))
 }
 
+/// Whether the reply to `INFO persistence` says that the server loads data, also if it serves its old data meanwhile.
+pub(crate) fn is_loading(text: &[u8]) -> bool {
+    fields(text).any(|field| matches!(field, ("loading" | "async_loading", "1")))
+}
+
 /// The `key:value` lines of a text. Lines that are not UTF-8 are skipped.
 pub(crate) fn fields(text: &[u8]) -> impl Iterator<Item = (&str, &str)> {
     // Usually the whole text is UTF-8, and one check is faster than one for each line.

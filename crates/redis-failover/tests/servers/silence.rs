@@ -50,6 +50,42 @@ fn a_hung_master_is_replaced_and_demoted_when_it_wakes() {
     });
 }
 
+/// The replica itself gives up that copy only after a minute.
+#[test]
+fn a_replica_that_waits_for_a_copy_of_a_hung_master_replaces_it() {
+    on_each_kind(|kind| {
+        let options = Options::new()
+            .set("repl-backlog-size", "16384")
+            .set("repl-diskless-sync", "no")
+            .set("rdbcompression", "no");
+        let mut group = Group::start_each(kind, &options, &[Options::new()]);
+        let (master, replica) = (&group.master, &group.replicas[0]);
+        master.fill(100);
+        let daemon = guard(&group, &["-max_down_time=1"]);
+        wait_until("it has the keys", PATIENCE, || {
+            (replica.cmd(&["EXISTS", "key:100"]) == "1").then_some(())
+        });
+
+        // It misses more than the backlog holds, and the copy takes long.
+        master.cmd(&["CONFIG", "SET", "rdb-key-save-delay", "300000"]);
+        replica.cmd(&["CONFIG", "SET", "masterauth", "wrong"]);
+        master.cmd(&["CLIENT", "KILL", "TYPE", "replica"]);
+        for _ in 0..50 {
+            master.cmd(&["SET", "large", &"x".repeat(20_000)]);
+        }
+        replica.cmd(&["CONFIG", "SET", "masterauth", ""]);
+        wait_until("it waits for its copy", PATIENCE, || {
+            (replica.info("replication")["master_sync_in_progress"] == "1").then_some(())
+        });
+        group.master.stop();
+        daemon.wait_for_master(&group.replicas[0].addr(), PATIENCE);
+        assert_eq!(group.replicas[0].cmd(&["GET", "key:100"]), "100");
+        // The process that writes the copy would outlive a kill.
+        group.master.cont();
+        group.master.shutdown();
+    });
+}
+
 #[test]
 fn a_master_that_stops_for_less_than_max_down_time_stays_master() {
     on_each_kind(|kind| {

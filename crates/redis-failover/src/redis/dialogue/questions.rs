@@ -56,6 +56,7 @@ impl Dialogue {
     /// Until when the usual probe is sufficient. In the past if there is more to ask.
     fn basic_probe_until(&self) -> Time {
         let is_usual = self.has_no_log.is_some()
+            && !self.is_copying
             && self.commands().is_some_and(|commands| !commands.has_split_state);
         match (self.min_replicas_at, self.memory_asked_at) {
             (Some(min_replicas), Some(memory)) if is_usual => self
@@ -82,7 +83,7 @@ impl Dialogue {
             encode_command(out, &["INFO", "server"]);
             self.expected.push_back(ExpectedReply::Server);
         }
-        if has_split_state.is_none() || self.has_no_log.is_none() {
+        if has_split_state.is_none() || self.has_no_log.is_none() || self.is_copying {
             encode_command(out, &["INFO", "persistence"]);
             self.expected.push_back(ExpectedReply::Persistence);
         }

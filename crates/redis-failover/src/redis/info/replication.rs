@@ -26,6 +26,9 @@ const PRIORITY_DEFAULT: u32 = 100;
 /// Older servers report the time since 1970 for a link that was never up. No link is down for 30 years.
 const DOWN_SECS_MAX: u64 = 1_000_000_000;
 
+/// A master sends something every second, also while it prepares a full copy. Servers count whole seconds.
+const COPY_SILENCE_SECS_MIN: u64 = 3;
+
 /// What one reply says.
 #[derive(Debug)]
 pub(crate) struct Replication {
@@ -36,6 +39,8 @@ pub(crate) struct Replication {
     pub(crate) health: Health,
     /// Whether clients may be told of it. Only a replica can be hidden.
     pub(crate) is_announced: bool,
+    /// Set if a full copy has received nothing for a while. That is its real link, unless it is loading what it has received.
+    pub(crate) stalled_link: Option<Link>,
 }
 
 /// The fields of the replication section as text.
@@ -47,6 +52,7 @@ struct ReplicationFields<'a> {
     master_link_status: Option<&'a str>,
     master_last_io_seconds_ago: Option<&'a str>,
     master_sync_in_progress: Option<&'a str>,
+    master_sync_last_io_seconds_ago: Option<&'a str>,
     master_link_down_since_seconds: Option<&'a str>,
     slave_priority: Option<&'a str>,
     master_replid: Option<&'a str>,
@@ -83,6 +89,9 @@ impl<'a> ReplicationFields<'a> {
                 }
                 "master_sync_in_progress" | "primary_sync_in_progress" => {
                     &mut all.master_sync_in_progress
+                }
+                "master_sync_last_io_seconds_ago" | "primary_sync_last_io_seconds_ago" => {
+                    &mut all.master_sync_last_io_seconds_ago
                 }
                 "master_link_down_since_seconds" | "primary_link_down_since_seconds" => {
                     &mut all.master_link_down_since_seconds
@@ -206,6 +215,7 @@ pub(crate) fn replication(
         fence: fields.fence_status(),
         health: fields.health(),
         is_announced: fields.replica_announced != Some("0"),
+        stalled_link: stalled_link(&fields),
     })
 }
 
@@ -232,18 +242,29 @@ fn redis_role(fields: &ReplicationFields<'_>, is_master: bool) -> Result<Role, I
 }
 
 fn redis_link(fields: &ReplicationFields<'_>) -> Link {
-    let seconds = |text: Option<&str>| text.and_then(|text| text.parse::<u64>().ok());
     if fields.master_sync_in_progress == Some("1") {
         Link::Syncing
     } else if fields.link_is_up() {
         // -1 means that the link was established just now.
         Link::Up { last_io_secs: seconds(fields.master_last_io_seconds_ago).unwrap_or(0) }
     } else {
-        Link::Down {
-            since_secs: seconds(fields.master_link_down_since_seconds)
-                .filter(|secs| *secs < DOWN_SECS_MAX),
-        }
+        lost_link(fields)
     }
+}
+
+fn lost_link(fields: &ReplicationFields<'_>) -> Link {
+    let since_secs = seconds(fields.master_link_down_since_seconds);
+    Link::Down { since_secs: since_secs.filter(|secs| *secs < DOWN_SECS_MAX) }
+}
+
+/// A replica gives up the copy of a master that hangs only after `repl-timeout`. It has its previous data all that time.
+fn stalled_link(fields: &ReplicationFields<'_>) -> Option<Link> {
+    let silence = seconds(fields.master_sync_last_io_seconds_ago)?;
+    (silence >= COPY_SILENCE_SECS_MIN).then(|| lost_link(fields))
+}
+
+fn seconds(text: Option<&str>) -> Option<u64> {
+    text?.parse().ok()
 }
 
 /// Since Redis 4, `master_repl_offset` is the offset of the server in both roles. Before that, a replica reported there
