@@ -132,6 +132,9 @@ impl Group {
         if was_read {
             watches.note_lag(&record.master, addr);
         }
+        if changed {
+            watches.note_reached(&record.master);
+        }
         if has_turned {
             self.announce_state(ctx, addr, before);
         }

@@ -180,6 +180,26 @@ impl Watches {
         facts.offset <= master.offset && self.lag(master, replica, facts) == 0
     }
 
+    /// Records how far the previous process of the master got. Its replicas show that only until they copy the present one.
+    pub(crate) fn note_reached(&mut self, master: &Addr) {
+        let Some(history) =
+            self.get(master).and_then(|it| it.previous_position()?.history.as_ref())
+        else {
+            return;
+        };
+        let offsets = self.except(master).filter_map(|(_, watch)| {
+            Some(
+                watch
+                    .facts()
+                    .filter(|facts| facts.replication_id.as_ref() == Some(history))?
+                    .offset,
+            )
+        });
+        if let (Some(offset), Some(watch)) = (offsets.max(), self.get_mut(master)) {
+            watch.note_reached(offset);
+        }
+    }
+
     /// Records which replicas have a link and are behind the master.
     pub(crate) fn note_standstills(&mut self, master: &Addr) {
         let master = self.current_master(master).map(|facts| (facts.offset, facts.asked_at));

@@ -29,6 +29,8 @@ pub(crate) struct Position {
     pub(crate) second: Option<ReplicationId>,
     /// The offset, which both histories share.
     pub(crate) offset: u64,
+    /// The highest offset of that history which any instance has reported. The process had at least that much.
+    pub(crate) reached: u64,
     /// The last key count of that very process.
     pub(crate) keys: Option<u64>,
     pub(crate) read_at: Time,
@@ -67,6 +69,7 @@ impl Past {
                 history: facts.replication_id.clone(),
                 second: facts.second_replication_id.clone(),
                 offset: facts.offset,
+                reached: facts.offset,
                 keys,
                 read_at: facts.asked_at,
             })
@@ -91,6 +94,13 @@ impl Watch {
     /// The position of the previous process at its last reading.
     pub(crate) fn previous_position(&self) -> Option<&Position> {
         self.past.previous_position.as_deref()
+    }
+
+    /// A replica has this offset in the history of the previous process.
+    pub(crate) fn note_reached(&mut self, offset: u64) {
+        if let Some(position) = &mut self.past.previous_position {
+            position.reached = position.reached.max(offset);
+        }
     }
 
     /// [`Self::heard_master`], unless it has restarted since, and so may have older data.

@@ -200,6 +200,28 @@ fn a_partial_data_loss_of_the_master_is_recorded_in_the_history() {
 }
 
 #[test]
+fn the_replicas_show_what_a_master_took_after_its_last_check_and_lost() {
+    let mut desk = patient();
+    desk.server(1).mood = Mood::Refuses;
+    for port in [2, 3] {
+        (desk.server(port).offset, desk.server(port).broken) = (150, true);
+    }
+    desk.handle(Event::Ended { addr: addr(1) });
+    desk.pass(100);
+    // It returns with a dump from its last check, and its replicas copy that.
+    for server in desk.servers.values_mut() {
+        (server.history, server.offset, server.broken) = ("restarted".to_owned(), 100, false);
+    }
+    let master = desk.server(1);
+    (master.second, master.second_offset) = (Some("h0".to_owned()), Some(100));
+    (master.mood, master.life) = (Mood::Serves, master.life + 1);
+    desk.pass(3000);
+    let lost: Vec<_> =
+        desk.of_kind(Kind::Failover).iter().map(|it| it.bytes_possibly_lost).collect();
+    assert_eq!((desk.master(), lost), (1, vec![Some(50)]));
+}
+
+#[test]
 fn a_candidate_that_was_wiped_just_before_its_promotion_wipes_no_replica() {
     let mut desk = restarted(0, |desk| {
         desk.counting_always = false;
