@@ -154,8 +154,9 @@ impl See<'_> {
             entry.begin_history(id);
         }
         let old = &self.record.master;
-        let reason =
-            format!("{master} was made the master by hand, and {old} follows it or is down");
+        let is_ours = self.record.instances.get(master).is_some_and(|it| it.abandoned.is_some());
+        let how = if is_ours { "by hand, or by a promotion that was given up" } else { "by hand" };
+        let reason = format!("{master} was made the master {how}, and {old} follows it or is down");
         let history = HistoryEntry {
             epoch: entry.epoch,
             new_master: Some(master.clone()),

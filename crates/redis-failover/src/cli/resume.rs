@@ -52,7 +52,7 @@ async fn resume(
     let mut steps: Vec<String> =
         groups.iter().filter(is_paused_or_halted).take(operate::NAMED_MAX).map(why).collect();
     steps.push(
-        "automatic failover is enabled again; if the master is dead now, it is replaced at once"
+        "automatic failover is enabled again; if the master is dead now, an eligible replica replaces it at once"
             .to_owned(),
     );
     let warnings = groups.iter().filter(is_paused_or_halted).flat_map(second_masters);

@@ -1,6 +1,5 @@
 //! `/v1/history`: past operations, newest first, with every step and the whole ranking.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -76,17 +75,22 @@ fn limit(given: Option<String>) -> Result<usize, Problem> {
 }
 
 fn newest(groups: &[Arc<GroupView>], limit: usize) -> History<'_> {
-    let mut entries: Vec<(&GroupView, &HistoryEntry)> = groups
-        .iter()
-        .flat_map(|group| group.history.iter().map(|entry| (&**group, &**entry)))
-        .collect();
-    // The sort is stable: entries of one group with the same start time keep their order.
-    entries.sort_by_key(|(_, entry)| Reverse(entry.started_at));
-    entries.truncate(limit);
-    History { history: entries.into_iter().map(answer_entry).collect() }
+    let mut entries = Vec::new();
+    for group in groups.iter().rev() {
+        // A failover starts at the first sign of the fault, which may be before the entries that were made ahead of it.
+        let mut place = Time::ZERO;
+        for entry in group.history.iter().rev() {
+            place = place.max(entry.started_at);
+            entries.push((place, &**group, &**entry));
+        }
+    }
+    // The sort is stable: entries of one group with the same place keep their order.
+    entries.sort_by_key(|(place, ..)| *place);
+    let newest = entries.into_iter().rev().take(limit);
+    History { history: newest.map(|(_, group, entry)| answer_entry(group, entry)).collect() }
 }
 
-fn answer_entry<'a>((group, entry): (&'a GroupView, &'a HistoryEntry)) -> HistoryAnswerEntry<'a> {
+fn answer_entry<'a>(group: &'a GroupView, entry: &'a HistoryEntry) -> HistoryAnswerEntry<'a> {
     HistoryAnswerEntry {
         id: &entry.id,
         group: &group.name,

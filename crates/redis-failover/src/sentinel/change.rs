@@ -36,7 +36,8 @@ pub(super) async fn failover(
         StatusView::FailingOver | StatusView::SwitchingOver => return in_progress(),
         StatusView::Active | StatusView::Paused | StatusView::Halted => {}
     }
-    if !replicas_of(&group).any(|replica| replica.eligible) {
+    // The refusal of a halted group says what to do.
+    if group.status != StatusView::Halted && !replicas_of(&group).any(|replica| replica.eligible) {
         return ClientReply::error("NOGOODSLAVE No suitable replica to promote");
     }
     let name = group.name.clone();

@@ -175,6 +175,12 @@ async fn history_is_newest_first_over_all_groups_and_limited() {
     assert_eq!(ids(rig.get("/v1/history?limit=1000").await.read()).len(), 160);
     assert_eq!(ids(rig.get("/v1/history?limit=1").await.read()), ["y-79"]);
     assert_eq!(ids(rig.get("/v1/history?group=x&limit=2").await.read()), ["x-79", "x-78"]);
+
+    // The second attempt counts from the same fault, which was before the entry between them.
+    let mut view = group("z", "127.0.0.1:7010");
+    view.history = [("z-3", 1), ("z-2", 9), ("z-1", 1)].map(|(id, at)| entry(id, at).into()).into();
+    rig.published.publish([(view.name.clone(), Some(view))]);
+    assert_eq!(ids(rig.get("/v1/history?group=z").await.read()), ["z-3", "z-2", "z-1"]);
 }
 
 #[tokio::test]
