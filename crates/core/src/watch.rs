@@ -410,6 +410,7 @@ impl Watch {
     }
 
     fn begin_trouble(&mut self, since: Time) -> &mut Outage {
+        self.past.note_unlinked(since);
         self.trouble.get_or_insert(Outage::begin(since))
     }
 

@@ -47,8 +47,8 @@ pub(super) struct Past {
     began_as_master: bool,
     /// When the present process was last read as a master.
     was_master_at: Option<Time>,
-    /// When it was last read with a working link, or as a master.
-    linked_at: Option<Time>,
+    /// Since when it has been failing or without a link. An answer with a link, or as a master, ends that.
+    unlinked_since: Option<Time>,
     /// When the first answer with the present offset arrived.
     offset_known_at: Time,
     /// An offset that the instance has reached since its last reading, as a replica shows.
@@ -84,9 +84,15 @@ impl Past {
         if facts.is_master() {
             self.was_master_at = Some(facts.asked_at);
         }
-        if facts.is_master() || facts.link_up() {
-            self.linked_at = Some(facts.asked_at);
+        match facts.is_master() || facts.link_up() {
+            true => self.unlinked_since = None,
+            false => self.note_unlinked(facts.asked_at),
         }
+    }
+
+    /// The instance failed, or reported no link.
+    pub(super) fn note_unlinked(&mut self, at: Time) {
+        self.unlinked_since.get_or_insert(at);
     }
 }
 
@@ -121,9 +127,9 @@ impl Watch {
             .filter(|_| self.facts().is_some_and(|of| of.run_id == process.run_id))
     }
 
-    /// When it was last read with a working link, or as a master.
-    pub(crate) fn linked_at(&self) -> Option<Time> {
-        self.past.linked_at
+    /// Since when it has been failing or without a link.
+    pub(crate) fn unlinked_since(&self) -> Option<Time> {
+        self.past.unlinked_since
     }
 
     /// Whether the instance already had its current role when it came back.

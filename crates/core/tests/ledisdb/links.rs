@@ -178,3 +178,30 @@ fn a_replica_without_a_link_is_too_old_only_if_it_has_missed_writes_for_long() {
         assert_eq!(desk.master(), master, "{writes} writes in {ms} ms");
     }
 }
+
+#[test]
+fn a_replica_that_only_lagged_may_restart_after_its_master_has_died() {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    desk.server(1).offset += 1;
+    desk.pass(500);
+    desk.server(2).mood = Mood::Refuses;
+    desk.kill(1);
+    desk.starts(2, Some(1));
+    desk.pass(2_000);
+    assert_eq!(desk.master(), 2);
+}
+
+#[test]
+fn a_replica_that_missed_writes_is_not_passed_over_for_one_with_even_less() {
+    let mut desk = Desk::new();
+    desk.server(3).offset = 110;
+    desk.kill(3);
+    desk.server(1).offset = 120;
+    desk.pass(2_000);
+    desk.starts(3, Some(1));
+    desk.server(3).link = LOST;
+    desk.pass(500);
+    desk.kill(1);
+    assert_eq!(desk.master(), 3);
+}

@@ -19,8 +19,8 @@ pub(super) fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
     let (what, secs) = match *link {
         Link::Up { .. } => return Ok(()),
         Link::Syncing => return Err(IS_SYNCING.into()),
-        Link::Down { .. } if was_seen_to_miss_writes(contest, addr, facts) => {
-            return Err("lacks writes of the master, and has had no link since it returned, or for too long".into());
+        Link::Down { .. } if is_outdated(contest, addr, facts) => {
+            return Err("has missed writes of the master while it was down or had no link".into());
         }
         Link::Down { since_secs: Some(secs) } => ("lost its link", secs),
         Link::Down { since_secs: None } => match replaced_at(contest, addr, facts) {
@@ -46,16 +46,32 @@ pub(super) fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
     Err(format!("{what} {secs} s ago, {why}"))
 }
 
-/// For a replica that reports neither a restart nor the age of its link, what the nodes have seen of it counts.
-fn was_seen_to_miss_writes(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
-    let watch = contest.watches.serving(addr).filter(|_| !facts.flavor.manners().tells_last_io);
-    let Some(watch) = watch else { return false };
-    let Some(master) = contest.facts_as_master() else {
-        let is_reported = contest.record.instances.get(addr).is_some_and(|it| it.trouble.is_some());
-        return is_reported && watch.linked_at().is_none();
+/// For a replica that reports neither a restart nor the age of its link, what the nodes have seen of it counts. It is not passed
+/// over for one that has even less.
+fn is_outdated(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
+    let is_worse = |other: &Addr| {
+        let its = contest.watches.current(other).filter(|its| its.offset < facts.offset);
+        its.is_some_and(|its| {
+            contest.needs_no_copy(other)
+                && contest.record.follows_master(its)
+                && !has_missed_writes(contest, other, its)
+        })
     };
-    let needed_since = watch.doubted_at().max(contest.dead_since - contest.policy.max_link_down);
-    facts.offset < master.offset && watch.linked_at() < Some(needed_since)
+    !facts.flavor.manners().tells_last_io
+        && has_missed_writes(contest, addr, facts)
+        && !contest.other_addrs().any(is_worse)
+}
+
+/// Whether the master took writes while a replica was away, which it has not received since.
+fn has_missed_writes(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
+    let Some(watch) = contest.watches.serving(addr) else { return false };
+    let Some(since) = watch.unlinked_since() else { return false };
+    let Some(master) = contest.facts_as_master() else {
+        return contest.record.instances.get(addr).is_some_and(|known| known.trouble.is_some());
+    };
+    let may_have_restarted = watch.doubted_at() >= since;
+    let is_long = since + contest.policy.max_link_down < contest.dead_since;
+    since < master.asked_at && facts.offset < master.offset && (may_have_restarted || is_long)
 }
 
 /// A warning if an elected replica is recent enough only on the assumption that the master died unseen.
