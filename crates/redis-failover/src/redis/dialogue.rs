@@ -79,7 +79,7 @@ pub(super) struct Dialogue {
     ping_period_secs: Option<u32>,
     /// Whether it keeps no append-only file. It is asked as long as this is `None`.
     has_no_log: Option<bool>,
-    /// Whether its last answer showed a full copy. It is then asked whether it loads data.
+    /// Whether its last answer showed a full copy. It is then asked whether it loads data, and for its keys.
     is_copying: bool,
     /// Its answer to that question in the current probe.
     is_loading: Option<bool>,
@@ -378,4 +378,50 @@ impl Dialogue {
 fn setting(frame: &Frame) -> Option<&str> {
     let Frame::Array(pairs) = frame else { return None };
     std::str::from_utf8(pairs.get(1)?.text()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    const SERVER: &[u8] = include_bytes!("../../tests/fixtures/info/redis-7.0-server.txt");
+    const COPYING: &str = include_str!("../../tests/fixtures/info/redis-7.0-replica-syncing.txt");
+
+    /// The link of a replica whose copy has been silent for that long, by one probe.
+    fn link(dialogue: &mut Dialogue, silent_secs: u32, persistence: &str) -> Link {
+        let field = "master_sync_last_io_seconds_ago";
+        let replication = COPYING.replace(&format!("{field}:0"), &format!("{field}:{silent_secs}"));
+        dialogue.encode_probe(1, Time::ZERO);
+        loop {
+            let text = match dialogue.expected.front().expect("the probe has not ended") {
+                ExpectedReply::Ping => "PONG",
+                ExpectedReply::Persistence => persistence,
+                ExpectedReply::Replication { .. } => &replication,
+                _ => "",
+            };
+            let reply =
+                dialogue.handle_reply(Frame::Bulk(Bytes::from(text.to_owned())), Time::ZERO);
+            if let Ok(ReplyMeaning::Probe(_, Probed::Replied { facts: Some(facts), .. })) = reply
+                && let Role::Replica { link, .. } = facts.role
+            {
+                return link;
+            }
+        }
+    }
+
+    #[test]
+    fn a_silent_copy_is_a_lost_link_unless_the_replica_is_loading_it() {
+        let mut dialogue = Dialogue::new(SocketAddr::from(([127, 0, 0, 1], 6379)));
+        assert!(dialogue.note_server(SERVER).is_ok());
+        for (silent_secs, persistence, expected) in [
+            (2, "loading:0", Link::Syncing),
+            (3, "loading:0", Link::Down { since_secs: None }),
+            (9, "loading:0\r\nasync_loading:1", Link::Syncing),
+            (9, "loading:1", Link::Syncing),
+        ] {
+            assert_eq!(link(&mut dialogue, silent_secs, persistence), expected, "{persistence}");
+        }
+    }
 }

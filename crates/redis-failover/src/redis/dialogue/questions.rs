@@ -96,7 +96,8 @@ impl Dialogue {
                 self.expected.push_back(ExpectedReply::AnnouncedHost);
             }
         }
-        if asked_at >= self.keys.due_at() {
+        // A copy that fails can delete the keys between two probes.
+        if asked_at >= self.keys.due_at() || self.is_copying {
             self.keys.note_question(asked_at);
             encode_command(out, &["INFO", "keyspace"]);
             self.expected.push_back(ExpectedReply::Keys);

@@ -26,7 +26,7 @@ const PRIORITY_DEFAULT: u32 = 100;
 /// Older servers report the time since 1970 for a link that was never up. No link is down for 30 years.
 const DOWN_SECS_MAX: u64 = 1_000_000_000;
 
-/// A master sends something every second, also while it prepares a full copy. Servers count whole seconds.
+/// A master sends something every second while it prepares a full copy, and then its data. Servers count whole seconds.
 const COPY_SILENCE_SECS_MIN: u64 = 3;
 
 /// What one reply says.
