@@ -183,7 +183,7 @@ impl Guard {
     }
 
     /// Stops the guard, and returns when everything has ended. First it waits for requested switchovers and failovers that
-    /// are in progress, for at most 10 s. Then it waits for running hooks, and for those that have not run for an event yet, for
+    /// are in progress, for at most 6 s. Then it waits for running hooks, and for those that have not run for an event yet, for
     /// at most 5 s. After that the servers stay as they are.
     pub async fn stop(mut self) {
         self.requests.finish_replacements().await;

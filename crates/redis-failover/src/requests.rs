@@ -16,6 +16,9 @@ const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of requested changes of master that are in progress. No node has that many groups.
 const REPLACEMENTS_MAX: u32 = 1 << 20;
+/// Maximum time that a stop waits for them. It is longer than the default pause of a switchover, and shorter than the 10 s after
+/// which Docker kills a container.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How often a request is repeated, and the pause between: 1.5 s in total. An election with the default times takes 450
 /// to 600 ms, and a second one may be necessary.
@@ -80,14 +83,12 @@ impl Requests {
     /// Refuses further changes of master, and waits for the running ones. In the middle of a switchover a group has no master.
     pub(crate) async fn finish_replacements(&self) {
         // The semaphore is fair: while this waits, it gives out no permit.
-        let all =
-            timeout(REPLACEMENT_TIMEOUT, self.replacements.acquire_many(REPLACEMENTS_MAX)).await;
+        let all = timeout(FINISH_TIMEOUT, self.replacements.acquire_many(REPLACEMENTS_MAX)).await;
         self.replacements.close();
         if all.is_err() {
-            tracing::error!(
-                "this node stops although a requested change of master has not ended within {} s; if no other node continues \
-                 it, check the roles of the servers",
-                REPLACEMENT_TIMEOUT.as_secs()
+            tracing::warn!(
+                "this node stops before a requested change of master has ended; the next leader completes it, but without \
+                 a broker check the roles of the servers"
             );
         }
     }

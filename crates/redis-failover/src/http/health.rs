@@ -110,7 +110,11 @@ fn capacity_problem(published: &Published) -> Option<String> {
 fn absence_problems(published: &Published, cluster: &Cluster) -> Vec<String> {
     let view = cluster.view();
     let others = view.absent_voters().filter(|member| member.id != *published.node());
-    others.map(|member| format!("the node {}; check its log", member.describe_absence())).collect()
+    others
+        .map(|member| {
+            format!("the node {}; check its log, and the network to it", member.describe_absence())
+        })
+        .collect()
 }
 
 fn is_healthy(group: &GroupView) -> bool {
