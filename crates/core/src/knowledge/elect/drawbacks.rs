@@ -44,7 +44,8 @@ pub(crate) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> impl
         facts.memory.is_some_and(|own| !own.evicts && own.is_exceeded_by(used.unwrap_or(own.used)))
             && !contest.policy.has(Mutation::MemoryIgnored);
     let left_behind = cannot_read(contest, addr, facts).count();
-    (too_small(contest, facts).is_some(), is_full, left_behind, facts.log_is_empty)
+    let lacks_log = facts.log_is_empty && !facts.flavor.manners().finds_common;
+    (too_small(contest, facts).is_some(), is_full, left_behind, lacks_log)
 }
 
 /// All drawbacks of an instance.

@@ -92,6 +92,13 @@ fn the_most_advanced_replica_wins_over_a_better_priority_with_a_note() {
 }
 
 #[test]
+fn a_redis_without_an_append_only_file_ranks_no_lower() {
+    let mut case = Case::new();
+    case.replica(2, |facts| facts.log_is_empty = true).replica(3, |_| ());
+    assert_eq!(case.chosen(), Some(2));
+}
+
+#[test]
 fn priority_0_is_never_promoted() {
     let mut case = Case::new();
     case.replica(2, |facts| {
