@@ -47,7 +47,7 @@ impl Systemd {
         let (sender, changes) = mpsc::channel();
         let (published, cluster) = (guard.published(), guard.cluster());
         let started = thread::Builder::new().name("systemd".to_owned()).spawn(move || {
-            NotifySocket { is_failing: false }.follow(&published, &cluster, &changes)
+            NotifySocket { is_failing: false }.follow(&published, &cluster, &changes);
         });
         if let Err(error) = &started {
             tracing::error!("cannot notify systemd that the program is running: {error}");

@@ -395,11 +395,12 @@ mod tests {
         let replication = COPYING.replace(&format!("{field}:0"), &format!("{field}:{silent_secs}"));
         dialogue.encode_probe(1, Time::ZERO);
         loop {
-            let text = match dialogue.expected.front().expect("the probe has not ended") {
-                ExpectedReply::Ping => "PONG",
-                ExpectedReply::Persistence => persistence,
-                ExpectedReply::Replication { .. } => &replication,
-                _ => "",
+            let text = match dialogue.expected.front() {
+                Some(ExpectedReply::Ping) => "PONG",
+                Some(ExpectedReply::Persistence) => persistence,
+                Some(ExpectedReply::Replication { .. }) => &replication,
+                Some(_) => "",
+                None => panic!("the probe has ended without a link"),
             };
             let reply =
                 dialogue.handle_reply(Frame::Bulk(Bytes::from(text.to_owned())), Time::ZERO);
