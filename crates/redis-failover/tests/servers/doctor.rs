@@ -668,7 +668,8 @@ fn two_nodes_and_a_quorum_of_all_are_found() {
         let found = wait_for_finding(cluster.node(2), &name, "node_unreachable", None);
         found["message"].as_str().filter(|text| text.contains(cluster.id(0))).map(str::to_owned)
     });
-    assert!(found.starts_with("1 of 3 nodes cannot be reached"), "{found}");
+    assert!(found.starts_with("1 of 3 nodes cannot take part"), "{found}");
+    assert!(found.contains(&format!("{} does not answer", cluster.id(0))), "{found}");
 }
 
 #[test]
