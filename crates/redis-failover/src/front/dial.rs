@@ -85,47 +85,39 @@ impl ServerDialer {
         }
     }
 
+    /// Tries again before it blames a setting: a server that is dying closes connections too, until it refuses them.
     async fn connect(&self, addr: &str) -> Result<(Stream, SocketAddr), DialError> {
+        match self.connect_once(addr).await {
+            Err(DialError::Refused(_)) => sleep(DYING_MAX).await,
+            result => return result,
+        }
+        self.connect_once(addr).await
+    }
+
+    async fn connect_once(&self, addr: &str) -> Result<(Stream, SocketAddr), DialError> {
         // The group may be registered later, and have certificates of its own then.
         let tls = GroupName::new(&self.group).ok().and_then(|group| self.logins.tls_of(&group));
         match tls {
-            Some(tls) if tls.is_optional() => match self.answers_without_tls(addr).await? {
-                true => self.connect_plain(addr).await,
-                false => self.connect_tls(&tls, addr).await,
-            },
-            Some(tls) => self.connect_tls(&tls, addr).await,
+            Some(tls) if tls.is_optional() && self.answers_without_tls(addr).await? => {}
+            Some(tls) => return self.connect_tls(&tls, addr).await,
+            None if self.is_plain.load(Ordering::Relaxed) => {}
+            None if self.answers_without_tls(addr).await? => {
+                self.is_plain.store(true, Ordering::Relaxed);
+            }
             None => {
-                if !self.is_plain.load(Ordering::Relaxed) {
-                    if self.requires_tls(addr).await? {
-                        let why = "the server requires TLS: set redis_tls to on, and redis_ca_file";
-                        return Err(DialError::Refused(why.to_owned()));
-                    }
-                    self.is_plain.store(true, Ordering::Relaxed);
-                }
-                self.connect_plain(addr).await
+                let why = "the server requires TLS: set redis_tls to on, and redis_ca_file";
+                return Err(DialError::Refused(why.to_owned()));
             }
         }
-    }
-
-    /// Asks twice, because a server that is dying closes connections too, until it refuses them.
-    async fn requires_tls(&self, addr: &str) -> io::Result<bool> {
-        if self.answers_without_tls(addr).await? {
-            return Ok(false);
-        }
-        sleep(DYING_MAX).await;
-        Ok(!self.answers_without_tls(addr).await?)
+        let stream = self.named.connect(addr).await?;
+        let peer = stream.peer_addr()?;
+        Ok((Either::Left(stream), peer))
     }
 
     /// Whether a server answers without TLS. A server that requires TLS closes the connection at once.
     async fn answers_without_tls(&self, addr: &str) -> io::Result<bool> {
         let mut stream = self.named.connect(addr).await?;
         Ok(timeout(ANSWER_TIMEOUT, send_reset(&mut stream)).await?.is_ok())
-    }
-
-    async fn connect_plain(&self, addr: &str) -> Result<(Stream, SocketAddr), DialError> {
-        let stream = self.named.connect(addr).await?;
-        let peer = stream.peer_addr()?;
-        Ok((Either::Left(stream), peer))
     }
 
     async fn connect_tls(&self, tls: &Tls, addr: &str) -> Result<(Stream, SocketAddr), DialError> {
@@ -145,26 +137,17 @@ impl ServerDialer {
                 TLS_TIMEOUT.as_secs()
             ))
         };
-        // Try twice: a server that requires a client certificate closes every connection after the handshake, but a dying
-        // server closes only one.
-        for _ in 0..2 {
-            let socket = self.named.connect(addr).await?;
-            let peer = socket.peer_addr()?;
-            let deadline = Instant::now() + TLS_TIMEOUT;
-            let agreed = timeout_at(deadline, tls.connect(name, socket)).await.map_err(silent)?;
-            let mut stream = agreed.map_err(failed)?;
-            match timeout_at(deadline, send_reset(&mut stream))
-                .await
-                .map_err(silent)?
-                .map_err(failed)
-            {
-                Ok(()) => return Ok((Either::Right(stream as Box<dyn Connection>), peer)),
-                Err(DialError::Gone(_)) => {}
-                Err(failed) => return Err(failed),
-            }
-        }
-        let closed = || DialError::Gone("it closes the connection".to_owned());
-        Err(tls.why_ended().map_or_else(closed, DialError::Refused))
+        let socket = self.named.connect(addr).await?;
+        let peer = socket.peer_addr()?;
+        let deadline = Instant::now() + TLS_TIMEOUT;
+        let agreed = timeout_at(deadline, tls.connect(name, socket)).await.map_err(silent)?;
+        let mut stream = agreed.map_err(failed)?;
+        let answered = timeout_at(deadline, send_reset(&mut stream)).await.map_err(silent)?;
+        answered.map_err(|error| match (failed(error), tls.why_ended()) {
+            (DialError::Gone(_), Some(why)) => DialError::Refused(why),
+            (error, _) => error,
+        })?;
+        Ok((Either::Right(stream as Box<dyn Connection>), peer))
     }
 
     /// Logs a server's problem when it changes.
@@ -207,4 +190,30 @@ async fn send_reset(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::R
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::config::Config;
+    use crate::configured::logins;
+
+    /// The result of opening a connection to a port that closes all of them, and refuses them after `lifetime`.
+    async fn open_to_closing_port(lifetime: Duration) -> Option<NotOpened> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap().to_string();
+        let close_all = async move { while listener.accept().await.is_ok() {} };
+        let logins = Logins::new(logins(&Config::default()).unwrap());
+        let dialer = ServerDialer::new("shop", logins, Arc::default());
+        tokio::spawn(timeout(lifetime, close_all));
+        dialer.open(addr.into()).await.err()
+    }
+
+    #[tokio::test]
+    async fn a_dying_server_is_not_taken_for_one_that_requires_tls() {
+        assert_eq!(open_to_closing_port(DYING_MAX / 2).await, Some(NotOpened::NotNow));
+        assert_eq!(open_to_closing_port(Duration::from_secs(60)).await, Some(NotOpened::NoTls));
+    }
 }
