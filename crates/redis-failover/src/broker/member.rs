@@ -29,6 +29,11 @@ pub(crate) struct MemberView {
 }
 
 impl MemberView {
+    /// It answers, but cannot take part in decisions for this reason.
+    pub(crate) fn set_problem(&mut self, problem: &'static str) {
+        (self.reachable, self.problem) = (false, Some(problem));
+    }
+
     /// Its name, and why it is not reachable.
     pub(crate) fn describe_absence(&self) -> String {
         match self.problem {

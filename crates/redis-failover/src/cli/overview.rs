@@ -105,16 +105,22 @@ pub(super) fn title(cluster: &ReadMetadata<ShownCluster>) -> Vec<Text> {
     } else {
         Tone::Plain
     };
+    let problems: Vec<_> =
+        voters.iter().filter_map(|member| Some((&member.id, member.problem.as_ref()?))).collect();
+    let answer = if problems.is_empty() { "answer" } else { "are usable" };
     let nodes = match voters.len() {
         0 => "it knows no members".to_owned(),
         1 => "the only node".to_owned(),
-        all => format!("{reachable} of {all} nodes answer, {needed} are needed"),
+        all => format!("{reachable} of {all} nodes {answer}, {needed} are needed"),
     };
     let mut lines = vec![Text::new(format!("{who}; {nodes}"), tone)];
     if leader.is_none() {
         lines.push(Text::new("No master is replaced while no node leads.", Tone::Bad));
     }
     lines.extend(content.describe_problem());
+    for (id, problem) in problems {
+        lines.push(Text::new(format!("The node {id} answers, but {problem}."), tone));
+    }
     if let Some(ms) = stale_ms.filter(|ms| *ms > STALE_MS_MAX) {
         let ago = age(std::time::Duration::from_millis(ms));
         let old =

@@ -161,32 +161,17 @@ impl MultiNodeCluster {
     fn fill_in_status(&self, member: &mut MemberView, now: Time) {
         if member.id == self.me {
             member.http = self.http.clone();
-            member.problem = self.disk_hangs().then_some(DISK_HANGS);
-            member.reachable &= member.problem.is_none();
-            return;
-        }
-        let answer = self.statuses().get(&member.id).cloned();
-        let Some(TimedStatus { status, at, .. }) = answer else { return };
-        let age = now.since(at);
-        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        member.http = status.http();
-        member.log_index = member.log_index.max(Some(status.log_index));
-        let broker_contact = member.last_contact_ms.map(Duration::from_millis);
-        member.last_contact_ms = Some(member.last_contact_ms.unwrap_or(age_ms).min(age_ms));
-        if age >= SILENCE_MAX {
+            if self.disk_hangs() {
+                member.set_problem(DISK_HANGS);
+            }
             return;
         }
         // Only the leader sends the messages of Raft to all members.
-        let misses_raft = !member.reachable
-            && matches!(self.broker, Broker::Raft(_))
+        let sends_raft = matches!(self.broker, Broker::Raft(_))
             && self.broker.leader().as_ref() == Some(&self.me);
-        // The last answer of a member that has just died is about as old as its last message of Raft.
-        let answered_later = broker_contact.is_none_or(|contact| contact > age + STATUS_TIMEOUT);
-        member.reachable = !misses_raft && !status.disk_hangs;
-        member.problem = match status.disk_hangs {
-            true => Some(DISK_HANGS),
-            false => (misses_raft && answered_later).then_some(IGNORES_RAFT),
-        };
+        if let Some(TimedStatus { status, at, .. }) = self.statuses().get(&member.id) {
+            add_answer(member, status, now.since(*at), sends_raft);
+        }
     }
 
     pub(super) fn neighbours(&self) -> Vec<Neighbour> {
@@ -269,6 +254,65 @@ impl MultiNodeCluster {
     }
 }
 
+/// Adds the last answer of a member, which is `age` old, to what the broker knows of it.
+fn add_answer(member: &mut MemberView, status: &NodeStatus, age: Duration, sends_raft: bool) {
+    let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+    let broker_contact = member.last_contact_ms.map(Duration::from_millis);
+    member.http = status.http();
+    member.log_index = member.log_index.max(Some(status.log_index));
+    member.last_contact_ms = Some(member.last_contact_ms.unwrap_or(age_ms).min(age_ms));
+    if age >= SILENCE_MAX {
+        return;
+    }
+    if status.disk_hangs {
+        member.set_problem(DISK_HANGS);
+    } else if member.reachable || !sends_raft {
+        member.reachable = true;
+    } else if broker_contact.is_none_or(|contact| contact > age + STATUS_TIMEOUT) {
+        // Otherwise it has just died, and both silences began together.
+        member.set_problem(IGNORES_RAFT);
+    }
+}
+
 fn unknown(message: String) -> NotChanged {
     NotChanged { code: RefusalCode::UnknownOutcome, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::broker::MemberRole;
+
+    /// The state of a member that Raft has not heard for 1.5 s, and whose answer is `age_ms` old.
+    fn state(age_ms: u64, disk_hangs: bool, sends_raft: bool) -> (bool, Option<&'static str>) {
+        let mut member = MemberView {
+            id: NodeId::new("a:1"),
+            addr: None,
+            http: None,
+            role: MemberRole::Follower,
+            last_contact_ms: Some(1500),
+            log_index: None,
+            reachable: false,
+            problem: None,
+        };
+        let status = NodeStatus {
+            http: None,
+            https: false,
+            sentinel: None,
+            log_index: 7,
+            keeps_settings: true,
+            disk_hangs,
+        };
+        add_answer(&mut member, &status, Duration::from_millis(age_ms), sends_raft);
+        (member.reachable, member.problem)
+    }
+
+    #[test]
+    fn a_member_has_a_problem_only_while_it_answers() {
+        assert_eq!(state(100, false, true), (false, Some(IGNORES_RAFT)));
+        assert_eq!(state(100, true, false), (false, Some(DISK_HANGS)));
+        assert_eq!(state(1600, false, true), (false, None), "it has just died");
+        assert_eq!(state(2000, true, true), (false, None), "its answer is too old");
+        assert_eq!(state(100, false, false), (true, None), "followers exchange nothing in Raft");
+    }
 }

@@ -9,7 +9,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use common::together::start_guard;
-use common::{Cluster, Group, PATIENCE, ServerKind, temporary_dir, wait_until};
+use common::{Cluster, Daemon, Group, PATIENCE, ServerKind, temporary_dir, wait_until};
 
 /// The switches that make the disks of the nodes hang.
 struct Disks(TempDir);
@@ -93,6 +93,11 @@ fn no_node_counts_on_a_follower_whose_disk_hangs() {
         disks.hang(follower);
         assert_eq!(cluster.node(leader).post(change, "").status, 200);
         wait_for_reachable(2);
+        let nodes = format!("--nodes={}", cluster.node(leader).http());
+        let said = Daemon::run(&["status", &nodes], &[]).stdout;
+        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(said.contains("2 of 3 nodes are usable"), "{said}");
+        assert!(said.contains("answers, but its disk hangs."), "{said}");
         disks.release(follower);
         wait_for_reachable(3);
     }

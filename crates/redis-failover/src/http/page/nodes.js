@@ -55,10 +55,16 @@ export class Nodes {
 
 function headline() {
   const all = state.members.length;
-  const answering = state.members.filter((member) => member.reachable).length;
+  const usable = state.members.filter((member) => member.reachable).length;
   if (!state.leader) return 'No node leads';
   if (all < 2) return 'One node';
-  return answering === all ? `All ${all} nodes answer` : `${answering} of ${all} nodes answer`;
+  return usable === all ? `All ${all} nodes answer` : `${usable} of ${all} nodes ${verbs().many}`;
+}
+
+/** What is said of the nodes that take part in decisions. One whose disk hangs answers too. */
+function verbs() {
+  const hasProblem = state.members.some((member) => member.problem);
+  return hasProblem ? { one: 'is usable', many: 'are usable' } : { one: 'answers', many: 'answer' };
 }
 
 function quorum() {
@@ -66,10 +72,11 @@ function quorum() {
   if (voters.length === 0) return 'This node knows no members yet.';
   if (voters.length < 2) return 'A single node is a single point of failure: three can lose one and go on.';
   const majority = Math.floor(voters.length / 2) + 1;
-  const answering = voters.filter((member) => member.reachable).length;
+  const usable = voters.filter((member) => member.reachable).length;
   const need = `Decisions need ${majority} of ${voters.length} nodes`;
-  if (answering < majority) return `${need}, but only ${answering} ${answering === 1 ? 'answers' : 'answer'}.`;
-  return `${need}, so ${answering - majority || 'none'}${answering < voters.length ? ' of those that answer' : ''} can be lost.`;
+  const { one, many } = verbs();
+  if (usable < majority) return `${need}, but only ${usable} ${usable === 1 ? one : many}.`;
+  return `${need}, so ${usable - majority || 'none'}${usable < voters.length ? ` of those that ${many}` : ''} can be lost.`;
 }
 
 function members() {
