@@ -55,7 +55,8 @@ async fn resume(
         "automatic failover is enabled again; if the master is dead now, an eligible replica replaces it at once"
             .to_owned(),
     );
-    let warnings = groups.iter().filter(is_paused_or_halted).flat_map(second_masters);
+    let warn = |group| second_masters(group).chain(no_successor(group));
+    let warnings = groups.iter().filter(is_paused_or_halted).flat_map(warn);
     let warnings = warnings.take(operate::NAMED_MAX).collect();
     let change = ChangeRequest { method: Method::POST, path, body: None };
     let plan = Preview { title: format!("resume {which}"), steps, warnings };
@@ -84,6 +85,19 @@ fn second_masters(group: &ShownGroup) -> impl Iterator<Item = String> {
         format!(
             "{addr} is a master too, but {master} stays the master, and writes that only {addr} has can be lost; to keep \
              {addr} instead, first make {master} its replica"
+        )
+    })
+}
+
+/// A warning if the master is down and no server can take its place.
+fn no_successor(group: &ShownGroup) -> Option<String> {
+    let ShownGroup { name, master, instances, .. } = group;
+    let may_serve = |instance: &ShownInstance| {
+        instance.eligible || instance.state == "up" && instance.role == "master"
+    };
+    (group.master_instance()?.state == "down" && !instances.iter().any(may_serve)).then(|| {
+        format!(
+            "{master} is down and no replica is eligible now, so {name} may stay without a master; status says why"
         )
     })
 }

@@ -184,6 +184,25 @@ fn nothing_is_changed_without_confirmation() {
 }
 
 #[test]
+fn resume_warns_if_no_replica_can_replace_the_dead_master() {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let daemon = guard(&group, &[]);
+    let (nodes, name) = (daemon.http().to_string(), group.master.addr());
+    let warns = || {
+        let said = ends(&nodes, &["resume", &name], 3).stderr;
+        said.split_whitespace().collect::<Vec<_>>().join(" ").contains("no replica is eligible")
+    };
+    ends(&nodes, &["pause", &name, "--yes"], 0);
+    group.master.kill9();
+    daemon.wait_for(&name, PATIENCE, |view| {
+        view["instances"][0]["state"] == "down" && view["instances"][1]["eligible"] == true
+    });
+    assert!(!warns());
+    group.replicas[0].kill9();
+    wait_until("resume warns", PATIENCE, || warns().then_some(()));
+}
+
+#[test]
 fn resume_warns_of_a_second_master_and_its_advice_keeps_that_one() {
     let group = Group::start(ServerKind::Redis, 1);
     let daemon = guard(&group, &[]);
