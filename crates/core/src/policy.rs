@@ -65,6 +65,7 @@ pub struct InstancePolicy {
 }
 
 /// The rules for one group. The first part is set by people, the rest are limits that rarely need to change.
+/// [`Policy::validate`] does not check these limits: keep them above zero and below a day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Policy {

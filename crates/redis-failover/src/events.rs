@@ -41,6 +41,11 @@ impl Events {
         }
     }
 
+    /// Whether nothing receives the events any more.
+    pub(crate) fn has_loop_ended(&self) -> bool {
+        self.urgent.is_closed()
+    }
+
     fn queue_for(&self, event: &Event) -> &mpsc::Sender<Event> {
         match event {
             Event::Probed { outcome: Probed::Replied { .. }, .. }

@@ -125,7 +125,7 @@ impl Guard {
 
     /// The routes that are served at [`Config::addr`], for a server of the host: the page, `/master` and everything
     /// below `/v1`. They can change masters, and need a login only if [`Config::operate_tokens_file`] or
-    /// [`Config::read_tokens_file`] is set.
+    /// [`Config::read_tokens_file`] is set. Stop serving them with the guard: afterwards they show its last state.
     ///
     /// ```no_run
     /// # use redis_failover::Guard;

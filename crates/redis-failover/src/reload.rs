@@ -66,7 +66,7 @@ pub struct Reloaded {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
-    /// The program was started without a way to read its settings again.
+    /// The program was started without a way to read its settings again, or its guard has stopped.
     #[error("this program cannot read its settings again; restart it")]
     NotPossible,
     /// The settings are invalid.
@@ -175,7 +175,8 @@ impl ReloadCallbacks {
 
 impl ReloaderInner {
     async fn reload(&self) -> Result<Reloaded, ReloadError> {
-        let callbacks = self.callbacks.as_ref().ok_or(ReloadError::NotPossible)?;
+        let callbacks = self.callbacks.as_ref().filter(|_| !self.events.has_loop_ended());
+        let callbacks = callbacks.ok_or(ReloadError::NotPossible)?;
         let mut in_force = self.config.lock().await;
         let new = callbacks.read().await?;
         let replaces_groups = new.replaces_groups();

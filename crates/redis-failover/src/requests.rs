@@ -10,6 +10,9 @@ use tokio::time::{sleep, timeout};
 /// Maximum number of requests that wait for the loop. Further ones are answered with "busy".
 pub(crate) const REQUESTS_WAITING_MAX: usize = 256;
 
+/// Longest reason of a pause, in bytes: it is shown in one line, and stored by every node.
+pub(crate) const REASON_BYTES_MAX: usize = 1024;
+
 /// Maximum time to wait for the end of a change of master. A replica that needs a full copy may take longer; the
 /// history shows the end then.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);

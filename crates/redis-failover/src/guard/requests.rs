@@ -11,7 +11,7 @@ use failover_core::record::GivenRule;
 use failover_core::time::Time;
 
 use super::Guard;
-use crate::requests::Refused;
+use crate::requests::{REASON_BYTES_MAX, Refused};
 
 impl Guard {
     /// Starts monitoring these masters, and returns when the change is committed. An address that is already known, in any
@@ -32,7 +32,8 @@ impl Guard {
         self.ask(Request::Remove(which)).await
     }
 
-    /// Suspends all actions on a group until it is resumed, or until the time `until`. Monitoring continues.
+    /// Suspends all actions on a group until it is resumed, or until the time `until`. Monitoring continues. The
+    /// reason is cut after 1,024 bytes.
     ///
     /// # Errors
     /// If the group does not exist, has an operation in progress, or is halted; nothing was changed.
@@ -42,6 +43,7 @@ impl Guard {
         reason: Option<String>,
         until: Option<Time>,
     ) -> Result<(), Refused> {
+        let reason = reason.map(|all| all[..all.floor_char_boundary(REASON_BYTES_MAX)].to_owned());
         self.ask(Request::Pause { group: Some(group.clone()), reason, until }).await
     }
 

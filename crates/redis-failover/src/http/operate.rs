@@ -19,9 +19,7 @@ use serde::de::IgnoredAny;
 use super::groups::{find, list, path_param, reply_with_group};
 use super::reply::Problem;
 use super::{ApiState, body};
-
-/// Longest reason of a pause, in bytes: it is shown in one line, and stored by every node.
-const REASON_BYTES_MAX: usize = 1024;
+use crate::requests::REASON_BYTES_MAX;
 
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

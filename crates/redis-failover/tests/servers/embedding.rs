@@ -686,19 +686,40 @@ impl Proxy for Fragile {
     fn is_concurrent(&self) -> bool {
         panic!("this proxy panics on purpose")
     }
+
+    fn close(&self) -> ProxyFuture<'_, ()> {
+        panic!("this proxy panics on purpose")
+    }
+}
+
+/// Counts how often it is closed.
+struct Closing(Arc<AtomicUsize>);
+
+impl Proxy for Closing {
+    fn update<'a>(&'a self, _: &'a ProxyUpdate<'a>) -> ProxyFuture<'a, Result<(), ProxyError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn close(&self) -> ProxyFuture<'_, ()> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Box::pin(async {})
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proxy_that_panics_outside_its_update_stops_no_hook() {
     let mut group = Group::start(ServerKind::Redis, 1);
+    let closed = Arc::new(AtomicUsize::new(0));
     let builder = Guard::builder(config(&[&group.master])).proxy(Fragile);
+    let builder = builder.proxy(Closing(Arc::clone(&closed)));
     let guard = builder.after_failover(|_| async { Ok(()) }).start().await.expect("it starts");
     wait_until_healthy(&guard, &group);
     group.master.kill9();
-    wait_until("both hooks were called", PATIENCE, || {
-        guard.hooks().iter().map(|hook| hook.delivered).eq([1, 1]).then_some(())
+    wait_until("all hooks were called", PATIENCE, || {
+        guard.hooks().iter().map(|hook| hook.delivered).eq([1, 1, 1]).then_some(())
     });
     guard.stop().await;
+    assert_eq!(closed.load(Ordering::Relaxed), 1);
 }
 
 /// Reports the master of each attempt, and cannot be pointed at one server.
@@ -771,5 +792,26 @@ async fn a_reload_says_what_happened_when_a_function_of_the_host_panics() {
 
     let reloaded = guard.reloader().reload().await.expect("the settings are in force");
     assert_eq!(reloaded.added, [GroupName::from(&addr(&group.master.addr()))]);
+    guard.stop().await;
+}
+
+#[tokio::test]
+async fn a_reloader_does_not_report_success_after_the_stop() {
+    let builder = Guard::builder(config(&[])).reload_with(|| Ok(config(&[])), |_| {});
+    let guard = builder.start().await.expect("it starts");
+    let reloader = guard.reloader();
+    reloader.reload().await.expect("the guard runs");
+    guard.stop().await;
+    reloader.reload().await.expect_err("nothing uses the settings");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_reason_of_a_pause_is_cut() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let guard = Guard::builder(config(&[&group.master])).start().await.expect("it starts");
+    let name = wait_until_healthy(&guard, &group).name.clone();
+    guard.pause(&name, Some("€".repeat(100_000)), None).await.expect("it is paused");
+    let view = wait_for(&guard, name.as_str(), |view| view.status == StatusView::Paused);
+    assert_eq!(view.status_reason.as_ref().map(|why| why.matches('€').count()), Some(341));
     guard.stop().await;
 }
