@@ -28,8 +28,8 @@
 
 use std::sync::Arc;
 
-use crate::knowledge::Knowledge;
 use crate::knowledge::death::SeenDeath;
+use crate::knowledge::{Knowledge, See};
 use crate::mutation::Mutation;
 use crate::node::{GroupName, Leadership};
 use crate::plan::commands::Owner;
@@ -163,7 +163,9 @@ impl Group {
         self.report_fault(ctx);
         self.ask_if_login_refused(ctx);
         self.lead.expire(&self.knowledge.see(ctx), &mut self.orders);
-        let because = self.run(ctx, Lead::act).unwrap_or_else(|| Some(self.lead.stand_by(ctx)));
+        let because = self
+            .run(ctx, Lead::act)
+            .unwrap_or_else(|| Some(self.lead.stand_by(&self.knowledge.see(ctx))));
         self.record_deliveries(ctx);
         self.conclude(ctx, because);
         self.send_due_probes(ctx);
@@ -354,13 +356,14 @@ impl Lead {
         because
     }
 
-    /// This node is not the leader. Returns a sentence that says so.
-    fn stand_by(&mut self, ctx: &Context<'_>) -> String {
+    /// This node is not the leader. Returns why it takes no action, or better, why the leader takes none.
+    fn stand_by(&mut self, see: &See<'_>) -> String {
         self.failover.end_dissent();
-        let Leadership::Follower { leader } = ctx.leadership else {
+        let Leadership::Follower { leader } = see.ctx.leadership else {
             return "no leader is known; this node only monitors".to_owned();
         };
-        format!("{leader} is the leader; this node only monitors")
+        let stopped = see.record.describe_halt().or_else(|| see.record.describe_pause());
+        stopped.unwrap_or_else(|| format!("{leader} is the leader; this node only monitors"))
     }
 
     /// Drops any prepared work, and changes no server until the pause ends.

@@ -183,6 +183,20 @@ fn an_old_master_returning_as_a_replica_halts_a_resumed_failover() {
     }
 }
 
+#[test]
+fn a_follower_says_that_a_group_is_halted_and_not_that_another_node_acts() {
+    let mut desk = Desk::new();
+    let record = desk.decided_elsewhere();
+    desk.servers.insert(MASTER, Server::Is(Role::Replica { master: addr(OTHER), link: down() }));
+    desk.pass(1_000);
+    desk.succeed(record);
+    desk.pass(1_000);
+    desk.handle(Event::Leadership(Leadership::Follower { leader: node("b") }));
+    desk.pass(1_000);
+    let why = desk.view().diagnosis.not_acting_because.expect("nothing is done");
+    assert!(why.starts_with("the group is halted"), "{why}");
+}
+
 /// A candidate that restarted is no master. One whose address went to another server may still run as one.
 #[test]
 fn a_candidate_whose_address_was_given_away_halts_a_resumed_failover() {
