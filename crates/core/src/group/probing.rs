@@ -133,7 +133,7 @@ impl Group {
             watches.note_lag(&record.master, addr);
         }
         if changed {
-            watches.note_reached(&record.master);
+            watches.note_previous_offset(&record.master);
         }
         if has_turned {
             self.announce_state(ctx, addr, before);

@@ -177,19 +177,28 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
         offset: Some(one.facts.offset),
         refused: None,
     });
-    let master =
-        contest.facts_as_master().filter(|_| !contest.emptied && !has_unchecked_restart(contest));
-    let comparable = master.zip(chosen.filter(|one| one.age == 0));
     Election {
         ranking: ranked.chain(refused).collect(),
         chosen: chosen.map(|one| one.addr.clone()),
         note: chosen
             .zip(eligible.first())
             .and_then(|(chosen, first)| remark(contest, chosen, first)),
-        behind_bytes: comparable.map(|(master, one)| {
-            master.flavor.manners().possibly_written(master.offset.saturating_sub(one.facts.offset))
-        }),
+        behind_bytes: chosen.and_then(|chosen| behind(contest, chosen)),
     }
+}
+
+/// How much a candidate lacks of what the master had. Of a master that has restarted, only a known loss is told.
+fn behind(contest: &Contest<'_>, chosen: &Eligible<'_>) -> Option<u64> {
+    let facts = chosen.facts;
+    let had = if contest.emptied {
+        let before = contest.master()?.previous_position()?;
+        let is_same_history = before.history.is_some() && before.history == facts.replication_id;
+        Some(before.highest_offset).filter(|had| is_same_history && *had > facts.offset)?
+    } else {
+        let is_comparable = chosen.age == 0 && !has_unchecked_restart(contest);
+        contest.facts_as_master().filter(|_| is_comparable)?.offset
+    };
+    Some(facts.flavor.manners().possibly_written(had.saturating_sub(facts.offset)))
 }
 
 /// What is remarkable about the choice: it is not the first of the ranking, would be a poor master, or may be old.

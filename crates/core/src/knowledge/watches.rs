@@ -181,14 +181,14 @@ impl Watches {
     }
 
     /// Records how far the previous process of the master got. Its replicas show that only until they copy the present one.
-    pub(crate) fn note_reached(&mut self, master: &Addr) {
+    pub(crate) fn note_previous_offset(&mut self, master: &Addr) {
         let previous = self.get(master).and_then(Watch::previous_position);
         let Some(history) = previous.and_then(|it| it.history.as_ref()) else { return };
         let others = self.except(master).filter_map(|(_, watch)| watch.facts());
         let of_history = others.filter(|facts| facts.replication_id.as_ref() == Some(history));
         let most = of_history.map(|facts| facts.offset).max();
         if let (Some(offset), Some(watch)) = (most, self.get_mut(master)) {
-            watch.note_reached(offset);
+            watch.note_previous_offset(offset);
         }
     }
 

@@ -30,7 +30,7 @@ pub(crate) struct Position {
     /// The offset, which both histories share.
     pub(crate) offset: u64,
     /// The highest offset of that history which any instance has reported. The process had at least that much.
-    pub(crate) reached: u64,
+    pub(crate) highest_offset: u64,
     /// The last key count of that very process.
     pub(crate) keys: Option<u64>,
     pub(crate) read_at: Time,
@@ -69,7 +69,7 @@ impl Past {
                 history: facts.replication_id.clone(),
                 second: facts.second_replication_id.clone(),
                 offset: facts.offset,
-                reached: facts.offset,
+                highest_offset: facts.offset,
                 keys,
                 read_at: facts.asked_at,
             })
@@ -103,9 +103,9 @@ impl Watch {
     }
 
     /// A replica has this offset in the history of the previous process.
-    pub(crate) fn note_reached(&mut self, offset: u64) {
+    pub(crate) fn note_previous_offset(&mut self, offset: u64) {
         if let Some(position) = &mut self.past.previous_position {
-            position.reached = position.reached.max(offset);
+            position.highest_offset = position.highest_offset.max(offset);
         }
     }
 

@@ -50,6 +50,14 @@ fn wiped_or_gone() -> Desk {
 }
 
 #[test]
+fn the_history_says_what_the_successor_lacks_of_the_previous_process() {
+    let mut desk = restarted(0, |desk| (desk.server(2).offset, desk.server(3).offset) = (30, 40));
+    desk.pass(20);
+    let saga = desk.entry().saga.as_ref().expect("the other replica has no link yet");
+    assert_eq!((desk.master(), saga.history.bytes_possibly_lost), (3, Some(60)));
+}
+
+#[test]
 fn the_most_advanced_replica_replaces_a_master_that_restarted_empty_before_it_is_wiped() {
     let mut desk = restarted(0, |desk| desk.server(3).offset = 101);
     desk.pass(20);

@@ -117,6 +117,6 @@ impl See<'_> {
         let continues =
             before.history.as_ref() == Some(origin) || before.second.as_ref() == Some(origin);
         let at = if facts.is_master() { facts.second_offset? } else { facts.offset };
-        continues.then(|| self.manners().possibly_written(before.reached.saturating_sub(at)))
+        continues.then(|| self.manners().possibly_written(before.highest_offset.saturating_sub(at)))
     }
 }
