@@ -81,6 +81,21 @@ fn a_master_that_was_dead_from_the_start_is_replaced_by_a_listed_replica_that_fo
     desk.pass(60_000);
 }
 
+/// A node without a broker restarts with its file, which is from before a failover.
+#[test]
+fn a_listed_replica_that_became_the_master_and_is_dead_at_the_start_is_replaced() {
+    let orphan = || Role::Replica { master: addr(2), link: Link::Down { since_secs: Some(2) } };
+    for (third, promoted) in [(None, vec![1]), (Some(master_of(&[])), vec![])] {
+        let mut desk = Desk::new(&[(1, orphan())]);
+        desk.servers.extend(third.map(|role| (addr(3), role)));
+        desk.commanded = Some(Vec::new());
+        let spec = GroupSpec { name: None, master: addr(1), replicas: vec![addr(2), addr(3)] };
+        assert_eq!(desk.ask(Request::Add(vec![spec])), Answer::Done);
+        desk.pass(10);
+        assert_eq!(desk.commanded, Some(promoted));
+    }
+}
+
 #[test]
 fn a_replica_of_a_master_that_never_answers_leads_to_the_master_that_it_has_later() {
     let later = [

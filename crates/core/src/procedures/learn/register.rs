@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::addr::Addr;
+use crate::knowledge::See;
 use crate::plan::Plan;
 use crate::record::{GroupEntry, Known};
 
@@ -38,8 +40,8 @@ pub(crate) fn register(plan: &mut Plan<'_>) {
     };
     entry.master = match see.record.instance_called(of) {
         _ if see.is_foreign(of) => return,
-        // A ring of replicas must not be followed for ever: a known one has to be a master.
-        Some(known) if see.watches.current_master(known).is_none() => return,
+        // A ring of replicas must not be followed for ever.
+        Some(known) if !may_be_master(see, known) => return,
         Some(known) => known.clone(),
         None => {
             entry.instances.insert(of.clone(), Known::default());
@@ -49,15 +51,24 @@ pub(crate) fn register(plan: &mut Plan<'_>) {
     plan.propose(format!("{master} leads to {}", entry.master), entry, None);
 }
 
-/// A master that was dead before it was ever asked is confirmed by the replicas that the operator listed, when they follow it.
-/// An address that only led to it does not count: it may be the middle of a chain below a living master.
+/// Whether an instance answers as a master, or is dead while all that are not answer as replicas.
+fn may_be_master(see: &See<'_>, addr: &Addr) -> bool {
+    let watches = &see.watches;
+    let is_no_master =
+        |other| watches.is_down(other) || watches.current(other).is_some_and(|it| !it.is_master());
+    watches.current_master(addr).is_some()
+        || watches.is_down(addr) && watches.keys().all(is_no_master)
+}
+
+/// A master that was dead before it was ever asked is confirmed by a replica that follows it, if the operator listed one of
+/// them. Otherwise it was only found through the replica, and may be the middle of a chain below a living master.
 fn register_dead(plan: &mut Plan<'_>) {
     let see = plan.see;
     let mut entry = see.record.draft();
     let mut histories = BTreeSet::new();
-    for (addr, _) in
-        see.record.instances.iter().filter(|(_, known)| known.listed && !known.attached)
-    {
+    let is_listed = see.record.instances.get(&see.record.master).is_some_and(|it| it.listed);
+    let is_witness = |known: &Known| (known.listed || is_listed) && !known.attached;
+    for (addr, _) in see.record.instances.iter().filter(|(_, known)| is_witness(known)) {
         if let Some(facts) =
             see.watches.current(addr).filter(|facts| see.record.follows_master(facts))
         {
