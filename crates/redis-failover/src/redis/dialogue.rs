@@ -369,7 +369,14 @@ impl Dialogue {
         self.complete_facts(&mut facts, fence);
         facts.run_id = facts.run_id.or_else(|| self.mark.get().cloned());
         facts.keys = self.keys.end_probe(facts.offset);
-        let health = if health == Health::Fine { by_info } else { health };
+        let health = match (health, by_info) {
+            // With `repl-diskless-load swapdb` it serves its old data meanwhile, but refuses a promotion.
+            (Health::Fine, Health::Fine) if self.is_copying && is_loading == Some(true) => {
+                Health::Loading
+            }
+            (Health::Fine, by_info) => by_info,
+            (health, _) => health,
+        };
         Ok(Probed::Replied { health, facts: Some(Box::new(facts)), socket })
     }
 }
@@ -389,8 +396,8 @@ mod tests {
     const SERVER: &[u8] = include_bytes!("../../tests/fixtures/info/redis-7.0-server.txt");
     const COPYING: &str = include_str!("../../tests/fixtures/info/redis-7.0-replica-syncing.txt");
 
-    /// The link of a replica whose copy has been silent for that long, by one probe.
-    fn link(dialogue: &mut Dialogue, silent_secs: u32, persistence: &str) -> Link {
+    /// The link and the health of a replica whose copy has been silent for that long.
+    fn probe(dialogue: &mut Dialogue, silent_secs: u32, persistence: &str) -> (Link, Health) {
         let field = "master_sync_last_io_seconds_ago";
         let replication = COPYING.replace(&format!("{field}:0"), &format!("{field}:{silent_secs}"));
         dialogue.encode_probe(1, Time::ZERO);
@@ -404,10 +411,11 @@ mod tests {
             };
             let reply =
                 dialogue.handle_reply(Frame::Bulk(Bytes::from(text.to_owned())), Time::ZERO);
-            if let Ok(ReplyMeaning::Probe(_, Probed::Replied { facts: Some(facts), .. })) = reply
+            if let Ok(ReplyMeaning::Probe(_, Probed::Replied { facts: Some(facts), health, .. })) =
+                reply
                 && let Role::Replica { link, .. } = facts.role
             {
-                return link;
+                return (link, health);
             }
         }
     }
@@ -417,12 +425,12 @@ mod tests {
         let mut dialogue = Dialogue::new(SocketAddr::from(([127, 0, 0, 1], 6379)));
         assert!(dialogue.note_server(SERVER).is_ok());
         for (silent_secs, persistence, expected) in [
-            (2, "loading:0", Link::Syncing),
-            (3, "loading:0", Link::Down { since_secs: None }),
-            (9, "loading:0\r\nasync_loading:1", Link::Syncing),
-            (9, "loading:1", Link::Syncing),
+            (2, "loading:0", (Link::Syncing, Health::Fine)),
+            (3, "loading:0", (Link::Down { since_secs: None }, Health::Fine)),
+            (9, "loading:0\r\nasync_loading:1", (Link::Syncing, Health::Loading)),
+            (9, "loading:1", (Link::Syncing, Health::Loading)),
         ] {
-            assert_eq!(link(&mut dialogue, silent_secs, persistence), expected, "{persistence}");
+            assert_eq!(probe(&mut dialogue, silent_secs, persistence), expected, "{persistence}");
         }
     }
 }
