@@ -334,6 +334,25 @@ fn the_instance_that_has_the_masters_name_during_a_search_stays_in_the_group() {
     assert_eq!(desk.entry().master, ip(1));
 }
 
+/// No replica has a link, and the process under the master's name looks like the master after a restart as a replica.
+#[test]
+fn a_master_stays_the_master_when_its_name_moves_to_a_named_replica_that_was_down() {
+    let mut desk = group_with_listed_names(&["b", "c"]);
+    desk.may_follow = Some(ip(1));
+    desk.stop(&[2, 3]);
+    desk.handle(Event::Leadership(Leadership::None));
+    desk.start(
+        "c",
+        3,
+        Role::Replica { master: on_host("b"), link: Link::Down { since_secs: None } },
+    );
+    desk.sockets.insert(on_host("a"), ip(3));
+    desk.pass(3000);
+    desk.handle(Event::Leadership(Leadership::Leader(Token(2))));
+    desk.pass(10_000);
+    assert_eq!((&desk.entry().master, desk.entry().epoch), (&ip(1), 0));
+}
+
 /// The server `b` restarts as a master at the address of `a`, and is accepted while both names are outdated.
 #[test]
 fn the_masters_name_stays_if_it_was_outdated_and_led_to_another_member() {

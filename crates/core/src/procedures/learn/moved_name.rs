@@ -1,5 +1,6 @@
 //! The master's name leads to another process, at another address. Usually it has restarted there. But if a replica still has its
-//! link, the name may have been moved. Both a failover and accepting the other process would then leave two masters.
+//! link, or that process is a member under another name, the name may have been moved. Both a failover and accepting the other
+//! process would then leave two masters.
 //!
 //! Only instances are probed. So the former address joins the group until it has answered: it becomes the master's address if
 //! the recorded process still runs there, and leaves again otherwise. If the name has moved to the address of another instance,
@@ -48,8 +49,8 @@ impl MovedName {
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
         let (see, name) = (plan.see, &plan.see.record.master);
         let Some(former) = see.record.searched_address() else {
-            let is_accepted =
-                see.reign.restarted() == Some(&Restarted::Kept) && see.facts_as_master().is_some();
+            let is_accepted = see.reign.restarted() == Some(&Restarted::Kept)
+                && (see.facts_as_master().is_some() || leads_to_named_member(see));
             return find_among_members(plan) || is_accepted && self.begin(plan, None);
         };
         let Some((watch, there)) = see.master().zip(see.watches.get(former)) else { return false };
@@ -82,7 +83,7 @@ impl MovedName {
         let is_free =
             |addr: &Addr| see.record.instance_of(addr).is_none_or(|holder| holder == name);
         if Some(process) == self.searched_for.as_ref()
-            || !has_linked_replica(see, watch)
+            || !(leads_to_named_member(see) || has_linked_replica(see, watch))
             || see.record.instances.len() >= INSTANCES_PER_GROUP_MAX
         {
             return None;
@@ -132,6 +133,12 @@ fn runs_master(see: &See<'_>, there: &Watch, since: Time) -> bool {
 fn other_process<'a>(see: &See<'_>, master: &'a Watch, since: Time) -> Option<&'a Arc<str>> {
     let recorded = see.record.master_run_id.as_ref()?;
     master.facts_since(since)?.run_id.as_ref().filter(|found| *found != recorded)
+}
+
+/// Whether the process under the master's name also answers under the name of another instance.
+fn leads_to_named_member(see: &See<'_>) -> bool {
+    let is_twin = |other: &Watch| see.master().is_some_and(|master| other.is_twin_of(master));
+    see.others().any(|(addr, other)| addr.is_name() && is_twin(other))
 }
 
 /// Whether a replica has reported a link to the recorded process since the new one was found.
