@@ -182,6 +182,8 @@ fn learn_names(see: &See<'_>, entry: &mut GroupEntry) {
             }
         } else if entry.instance_called(name) == Some(&entry.master)
             && is_unlisted(entry, &see.watches, addr)
+            // A link that has carried nothing since the list changed may be a dead one to the master itself.
+            && watch.heard_master() > listed_since
         {
             // It was listed for a link that had ended, which a master that was cut off does not know.
             entry.forget_name(name);
