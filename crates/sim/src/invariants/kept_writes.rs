@@ -52,7 +52,7 @@ impl KeptWrites {
             // The master may already have followed the successor when that restarted empty, with no node awake to undo it.
             self.is_loss_excused |= self.successor.take().is_some_and(|(successor, life)| {
                 let successor = &truth.servers[successor];
-                let back_for = truth.now.since(successor.state_since());
+                let back_for = truth.now.since(successor.started_at());
                 successor.life() != life && truth.reachability.all_awake_for(truth.now) < back_for
             });
         }

@@ -85,6 +85,7 @@ impl TrueMaster {
             && let Some(new) = truth.index(&entry.master)
             // A server that gets another name was the recorded master before.
             && entry.instance_of(&before.master) != Some(&entry.master)
+            && before.instance_of(&entry.master) != Some(&before.master)
             && truth.servers[new].role() != ModelRole::Master
             // Changes since the server was read do not count.
             && truth.servers[new].running() == ProcessState::Up
