@@ -24,6 +24,7 @@ pub(super) fn read(matches: &ArgMatches, _: Environment<'_>) -> Result<Parsed, C
     }
     let mut text = Vec::new();
     Man::new(page)
+        .source(concat!("redis-failover ", env!("CARGO_PKG_VERSION")))
         .render(&mut text)
         .map_err(|error| ConfigError::Invalid(format!("the page cannot be written: {error}")))?;
     Ok(Parsed::Print(String::from_utf8_lossy(&text).into_owned()))
