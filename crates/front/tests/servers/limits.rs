@@ -26,6 +26,17 @@ async fn a_blocked_client_that_goes_away_takes_no_element() {
 }
 
 #[tokio::test]
+async fn a_host_may_ask_for_an_endless_wait() {
+    let mut rig = Rig::start(Settings { hold_max: Duration::MAX, ..Settings::default() }).await;
+    let mut client = rig.client().await;
+    assert_eq!(client.ask("INCR a").await, ":1");
+    rig.pause().await;
+    client.send("INCR a").await;
+    rig.switch_over().await;
+    client.expect(":2").await;
+}
+
+#[tokio::test]
 async fn time_with_a_server_does_not_count_as_waiting_for_one() {
     let mut rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
     let (mut worker, mut listener, mut open) =

@@ -6,6 +6,7 @@ use crate::common;
 use serde_json::Value;
 
 use common::daemon::instance;
+use common::ports::Port;
 use common::scenario::{
     failed_servers, failovers, guard_with, holds, on_each_kind, play, times_told, wait_for_entry,
     wait_for_failover, wait_until_follows, wait_until_guarded,
@@ -87,6 +88,12 @@ fn a_candidate_whose_promotion_stays_unknown_is_given_up_for_the_next_and_demote
 
 /// A group whose only candidate was stopped during its promotion.
 fn halted(kind: ServerKind) -> (Group, String, Daemon) {
+    halted_with(kind, &[])
+}
+
+/// The same with more flags for the node.
+fn halted_with(kind: ServerKind, flags: &[&str]) -> (Group, String, Daemon) {
+    let flags = [&["-max_down_time=1"], flags].concat();
     let mut scene = None;
     play(|| {
         // Restarted servers keep their data here. A restart without data is a different case.
@@ -94,7 +101,8 @@ fn halted(kind: ServerKind) -> (Group, String, Daemon) {
         group.wait_until_durable();
         let name = group.master.addr();
         let candidate = group.replicas[0].addr();
-        let daemon = guard_with(&group, &["-max_down_time=1"], &[(FAULT, PAUSE)]);
+        scene = None;
+        let daemon = guard_with(&group, &flags, &[(FAULT, PAUSE)]);
         let is_lost = lose_the_promotion(&mut group, &daemon, &candidate);
         scene = Some((group, name, daemon));
         is_lost
@@ -152,6 +160,18 @@ fn a_failover_that_failed_halts_the_group_until_it_is_resumed() {
         group.master.restart();
         wait_until_follows(&daemon, &name, &group.master, &group.replicas[0]);
     });
+}
+
+#[test]
+fn a_sentinel_client_that_asks_for_a_failover_is_told_of_the_halt() {
+    let port = Port::take();
+    let addr = format!("127.0.0.1:{}", port.number());
+    let (_group, name, _daemon) =
+        halted_with(ServerKind::Redis, &[&format!("-sentinel_addr={addr}")]);
+    let mut client = redis::Client::open(format!("redis://{addr}/")).expect("a URL");
+    let asked = redis::cmd("SENTINEL").arg("FAILOVER").arg(&name).exec(&mut client);
+    let error = asked.expect_err("the group is halted").to_string();
+    assert!(error.contains("halted") && error.contains("resume"), "{error}");
 }
 
 #[test]
