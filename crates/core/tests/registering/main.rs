@@ -69,10 +69,16 @@ fn a_master_that_was_dead_from_the_start_is_replaced_by_a_listed_replica_that_fo
         master: addr(1),
         replicas: replicas.iter().copied().map(addr).collect(),
     };
+    // Its master has the same data, and is alive.
     let mut desk = Desk::new(&[(2, orphan()), (3, replica_of(9))]);
+    assert_eq!(desk.ask(Request::Add(vec![spec(&[2, 3])])), Answer::Done);
+    desk.pass(60_000);
+
+    let mut desk = Desk::new(&[(2, orphan()), (3, replica_of(9))]);
+    desk.histories.insert(addr(3), "other");
     desk.commanded = Some(Vec::new());
     assert_eq!(desk.ask(Request::Add(vec![spec(&[2, 3])])), Answer::Done);
-    desk.pass(10);
+    desk.pass(300);
     assert_eq!(desk.commanded, Some(vec![2]), "the one that follows another is left alone");
     // A dead server that was only found through a replica may be the middle of a chain below a live
     // master.
@@ -85,7 +91,8 @@ fn a_master_that_was_dead_from_the_start_is_replaced_by_a_listed_replica_that_fo
 #[test]
 fn a_listed_replica_that_became_the_master_and_is_dead_at_the_start_is_replaced() {
     let orphan = || Role::Replica { master: addr(2), link: Link::Down { since_secs: Some(2) } };
-    for (third, promoted) in [(None, vec![1]), (Some(master_of(&[])), vec![])] {
+    let later_masters = [None, Some(master_of(&[])), Some(replica_of(9))].map(|it| (it, vec![]));
+    for (third, promoted) in [(Some(orphan()), vec![1])].into_iter().chain(later_masters) {
         let mut desk = Desk::new(&[(1, orphan())]);
         desk.servers.extend(third.map(|role| (addr(3), role)));
         desk.commanded = Some(Vec::new());

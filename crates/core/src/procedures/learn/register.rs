@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::addr::Addr;
+use crate::instance::ReplicationId;
 use crate::knowledge::See;
 use crate::plan::Plan;
 use crate::record::{GroupEntry, Known};
+use crate::watch::Watch;
 
 /// Confirms the recorded master of a new group, or records the server that it follows in its place.
 pub(crate) fn register(plan: &mut Plan<'_>) {
@@ -51,17 +53,27 @@ pub(crate) fn register(plan: &mut Plan<'_>) {
     plan.propose(format!("{master} leads to {}", entry.master), entry, None);
 }
 
-/// Whether an instance answers as a master, or is dead while all that are not answer as replicas.
+/// Whether an instance answers as a master, or is dead and all others follow it. One that does not may be a later master.
 fn may_be_master(see: &See<'_>, addr: &Addr) -> bool {
-    let watches = &see.watches;
-    let is_no_master =
-        |other| watches.is_down(other) || watches.current(other).is_some_and(|it| !it.is_master());
-    watches.current_master(addr).is_some()
-        || watches.is_down(addr) && watches.keys().all(is_no_master)
+    let follows =
+        |watch: &Watch| watch.current().and_then(|it| see.record.followed_by(it)) == Some(addr);
+    see.watches.current_master(addr).is_some()
+        || see.watches.is_down(addr) && see.watches.except(addr).all(|(_, watch)| follows(watch))
 }
 
-/// A master that was dead before it was ever asked is confirmed by a replica that follows it, if the operator listed one of
-/// them. Otherwise it was only found through the replica, and may be the middle of a chain below a living master.
+/// Whether an instance still receives one of these histories from a server outside the group, which is the real master then.
+fn has_living_master(see: &See<'_>, histories: &BTreeSet<&ReplicationId>) -> bool {
+    see.others().filter_map(|(_, watch)| watch.current()).any(|facts| {
+        let ids = [&facts.replication_id, &facts.second_replication_id];
+        facts.link_up()
+            && !facts.has_silent_link()
+            && see.record.followed_by(facts).is_none()
+            && ids.into_iter().flatten().any(|id| histories.contains(id))
+    })
+}
+
+/// A master that was dead before it was ever asked is confirmed by a replica that follows it, if the operator listed the master or
+/// that replica. Otherwise it may be the middle of a chain below a living master.
 fn register_dead(plan: &mut Plan<'_>) {
     let see = plan.see;
     let mut entry = see.record.draft();
@@ -77,7 +89,8 @@ fn register_dead(plan: &mut Plan<'_>) {
             histories.extend(facts.replication_id.as_ref().filter(|_| facts.was_linked()));
         }
     }
-    if !entry.confirmed {
+    let is_asking = see.watches.values().any(Watch::is_unheard);
+    if !entry.confirmed || is_asking || has_living_master(see, &histories) {
         return;
     }
     // Replicas with another name for the master are recognised by its history.
