@@ -70,6 +70,10 @@ impl MovedName {
         } else {
             self.searched_for = watch.facts().and_then(|facts| facts.run_id.clone());
             entry.instances.remove(former);
+            if leads_to_named_member(see) && !has_own_name {
+                // The master may have restarted there. Its address stays in the group when the two names are joined.
+                entry.edit(name, |known| known.aliases.extend([former.clone()]));
+            }
             plan.propose(format!("{name} was not found at {former}"), entry, None);
         }
         true
