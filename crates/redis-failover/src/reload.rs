@@ -66,9 +66,12 @@ pub struct Reloaded {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
-    /// The program was started without a way to read its settings again, or its guard has stopped.
+    /// The program was started without a way to read its settings again.
     #[error("this program cannot read its settings again; restart it")]
     NotPossible,
+    /// The guard has stopped.
+    #[error("the guard has stopped; a new one needs the settings at its start")]
+    Stopped,
     /// The settings are invalid.
     #[error("{0}")]
     Config(#[from] ConfigError),
@@ -175,8 +178,10 @@ impl ReloadCallbacks {
 
 impl ReloaderInner {
     async fn reload(&self) -> Result<Reloaded, ReloadError> {
-        let callbacks = self.callbacks.as_ref().filter(|_| !self.events.has_loop_ended());
-        let callbacks = callbacks.ok_or(ReloadError::NotPossible)?;
+        let callbacks = self.callbacks.as_ref().ok_or(ReloadError::NotPossible)?;
+        if self.events.has_loop_ended() {
+            return Err(ReloadError::Stopped);
+        }
         let mut in_force = self.config.lock().await;
         let new = callbacks.read().await?;
         let replaces_groups = new.replaces_groups();

@@ -24,7 +24,7 @@ pub(super) async fn reload(
         Err(ReloadError::Groups(refused)) => {
             Err(Problem::new(refused.code.into(), refused.message).with_leader(&context))
         }
-        Err(error @ (ReloadError::NotPossible | ReloadError::Config(_))) => {
+        Err(error @ (ReloadError::NotPossible | ReloadError::Stopped | ReloadError::Config(_))) => {
             Err(Problem::new(ErrorCode::Refused, format!("{error}; nothing was changed")))
         }
     }
