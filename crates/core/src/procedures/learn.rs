@@ -142,11 +142,22 @@ fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) {
             entry.edit(&from.clone(), |known| known.aliases.retain(|alias| alias != addr));
         }
         match entry.instance_of(addr).cloned() {
-            Some(addr) => entry.attach(&addr),
+            Some(addr) if is_listed_rightly(see, facts, &addr) => entry.attach(&addr),
+            Some(_) => {}
             None if see.is_foreign(addr) => {}
-            None => entry.add_replica(addr),
+            None => {
+                entry.add_replica(addr);
+                entry.edit(addr, |known| known.attached = is_listed_rightly(see, facts, addr));
+            }
         }
     }
+}
+
+/// Whether an instance that the master lists may be its replica. A master that hung also lists the one that has replaced it.
+/// Without histories nothing would protect the data of that one, so it has to answer first.
+fn is_listed_rightly(see: &See<'_>, master: &Facts, addr: &Addr) -> bool {
+    let Some(facts) = see.facts_of(addr) else { return master.replication_id.is_some() };
+    !facts.is_master() && see.record.followed_by(facts).is_none_or(|of| *of == see.record.master)
 }
 
 /// A replica that the master lists follows it by some name. That may be a host name from a configuration file, which leads to

@@ -7,6 +7,7 @@ mod desk;
 mod emptied;
 mod failovers;
 mod links;
+mod new_groups;
 mod roles;
 mod switchovers;
 #[path = "../common/timers.rs"]

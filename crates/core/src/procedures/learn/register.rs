@@ -61,14 +61,18 @@ fn may_be_master(see: &See<'_>, addr: &Addr) -> bool {
         || see.watches.is_down(addr) && see.watches.except(addr).all(|(_, watch)| follows(watch))
 }
 
-/// Whether an instance still receives one of these histories from a server outside the group, which is the real master then.
-fn has_living_master(see: &See<'_>, histories: &BTreeSet<&ReplicationId>) -> bool {
-    see.others().filter_map(|(_, watch)| watch.current()).any(|facts| {
+/// Whether the replicas of a dead master, which have these histories, may have a later master that an election would not find.
+fn may_have_later_master(see: &See<'_>, histories: &BTreeSet<&ReplicationId>) -> bool {
+    see.others().any(|(_, watch)| {
+        let Some(facts) = watch.current() else { return watch.is_unheard() };
         let ids = [&facts.replication_id, &facts.second_replication_id];
-        facts.link_up()
-            && !facts.has_silent_link()
-            && see.record.followed_by(facts).is_none()
-            && ids.into_iter().flatten().any(|id| histories.contains(id))
+        let is_related = ids.into_iter().flatten().any(|id| histories.contains(id));
+        if facts.is_master() {
+            // It may have restarted since its promotion, or have no history.
+            return !is_related && watch.keys_now() != Some(0);
+        }
+        let is_fed = facts.link_up() && !facts.has_silent_link();
+        is_related && is_fed && see.record.followed_by(facts).is_none()
     })
 }
 
@@ -89,8 +93,7 @@ fn register_dead(plan: &mut Plan<'_>) {
             histories.extend(facts.replication_id.as_ref().filter(|_| facts.was_linked()));
         }
     }
-    let is_asking = see.watches.values().any(Watch::is_unheard);
-    if !entry.confirmed || is_asking || has_living_master(see, &histories) {
+    if !entry.confirmed || may_have_later_master(see, &histories) {
         return;
     }
     // Replicas with another name for the master are recognised by its history.

@@ -85,8 +85,10 @@ fn of_second_master(see: &See<'_>, addr: &Addr, known: &Known, watch: &Watch) ->
     let (what, by_hand) = if known.abandoned.is_some() && !see.was_promoted_by_hand(addr) {
         ("became a master by a promotion that was abandoned", false)
     } else if !known.attached {
-        let why = format!("{addr} is a master that was never seen as a member of this group");
-        return Defect::LeaveAlone(why);
+        return Defect::LeaveAlone(format!(
+            "{addr} is a master that was never seen as a member of this group: if it has the newer data, force a failover to it; \
+             if not, point it at {master} or forget it"
+        ));
     } else if let Some(down) = see.members.stood_in_for(addr) {
         return Defect::LeaveAlone(format!(
             "{addr} was made a master by hand, was one while {down} was down, and may have writes that no other instance has: \
@@ -197,7 +199,8 @@ fn follows_member(see: &See<'_>, addr: &Addr, of: &Addr) -> Defect {
         std::iter::successors(above(&addr), above).take(see.watches.len()).any(|at| at == addr);
     let was_master = see.record.instances.get(of).is_some_and(|known| known.was_master);
     let by_hand = see.members.followed(addr).is_some();
-    let is_new_chain = above(&of) == Some(master) && !see.record.is_attached(addr) && !was_master;
+    let is_new = !see.record.is_attached(addr);
+    let is_new_chain = above(&of) == Some(master) && is_new && !was_master;
     if by_hand && is_in_ring {
         Defect::repoint_by_hand(format!(
             "{addr} was pointed at {of} by hand, which made a ring without a master"
@@ -205,6 +208,11 @@ fn follows_member(see: &See<'_>, addr: &Addr, of: &Addr) -> Defect {
     } else if by_hand && up(of).is_some_and(|facts| !facts.is_master()) || is_new_chain {
         Defect::LeaveAlone(format!(
             "{addr} follows {of}, itself a replica: a chain of replicas is reported, not changed"
+        ))
+    } else if is_new && !see.record.is_attached(of) {
+        Defect::LeaveAlone(format!(
+            "{addr} follows {of}, and neither was ever seen to follow {master}: if they have the newer data, force a failover \
+             to one of them; if not, point them at {master}"
         ))
     } else {
         let any_more = if was_master { " any more" } else { "" };

@@ -29,6 +29,13 @@ impl Repair {
                 ),
                 by_hand: false,
             }),
+            None if facts.read_only
+                && let Some(other) = competing_master(see) =>
+            {
+                Err(format!(
+                    "{master} refuses all writes, and {other} accepts them: force a failover to {other}, or point it at {master}"
+                ))
+            }
             None if facts.read_only => {
                 let why = self.drifts.judge(
                     plan,
@@ -236,6 +243,7 @@ pub(super) fn competing_master<'a>(see: &'a See<'_>) -> Option<&'a Addr> {
         let facts = see.current(addr).filter(|facts| facts.takes_writes())?;
         let is_adoptable = facts.replication_id.is_none() || see.is_adoptable(facts);
         let is_followed = followed == Some(addr) && !see.follows_by_old_file();
-        ((is_adoptable || is_followed) && !see.has_old_role(addr)).then_some(addr)
+        let has_returned = see.record.is_attached(addr) && see.has_old_role(addr);
+        ((is_adoptable || is_followed) && !has_returned).then_some(addr)
     })
 }

@@ -173,7 +173,7 @@ pub(super) fn draft_failover(
         Err(why) if see.serves(old) && see.is_the_master_itself(target) => {
             return refused(format!("{target} {why}"));
         }
-        Err(why) if force && see.could_serve(target) => {
+        Err(why) if force && see.serves(target) => {
             warnings.push(format!("{target} would not be promoted automatically: it {why}"));
         }
         Err(why) => return refused(format!("{target} {why}")),
