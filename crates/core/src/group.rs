@@ -357,7 +357,7 @@ impl Lead {
         because
     }
 
-    /// This node is not the leader. Returns why it takes no action, or better, why the leader takes none.
+    /// This node is not the leader. Returns a sentence that says so, or that the group is halted or paused.
     fn stand_by(&mut self, see: &See<'_>) -> String {
         self.failover.end_dissent();
         let Leadership::Follower { leader } = see.ctx.leadership else {
