@@ -552,6 +552,22 @@ test('nodes that are dead count as lost, and no replica takes over without a quo
   assert.deepEqual([...page.faults, ...group.faults], []);
 });
 
+test('a node whose disk hangs is not counted as one that does not answer', async () => {
+  const node = await rig.program(QUICK);
+  const page = await rig.window();
+  await page.route('**/v1/cluster', async (route) => {
+    const json = await (await route.fetch()).json();
+    const follower = { ...json.members[0], role: 'follower', http: null };
+    json.members.push({ ...follower, id: 'b:1' }, { ...follower, id: 'c:1', reachable: false, problem: 'its disk hangs' });
+    await route.fulfill({ json });
+  });
+  await page.goto(`${node.url}#/nodes`);
+  await page.getByText('2 of 3 nodes are usable').waitFor();
+  await page.getByText('so none of those that are usable can be lost.').waitFor();
+  assert.deepEqual(page.faults, []);
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
+});
+
 test('no replica is said to take over while the node does not act', async () => {
   const { master, replicas } = await rig.group(1);
   const node = await guard({ stuck: { master } });
