@@ -28,7 +28,7 @@ impl See<'_> {
         judge(&self.contest_since_trouble(), addr).map(|_| ())
     }
 
-    /// Whether the instance answers and belongs to the group. That is enough if the operator forces this instance.
+    /// Whether the instance answers and belongs to the group.
     pub(crate) fn could_serve(&self, addr: &Addr) -> bool {
         self.serves(addr) && self.record.is_attached(addr)
     }

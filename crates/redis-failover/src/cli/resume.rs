@@ -77,11 +77,10 @@ async fn resume(
 /// A warning for each server that is a master beside the recorded one. Resuming does not choose between them.
 fn second_masters(group: &ShownGroup) -> impl Iterator<Item = String> {
     let ShownGroup { master, instances, diagnosis, .. } = group;
-    let is_master = |instance: &&ShownInstance| instance.state == "up" && instance.role == "master";
-    let stays = group.master_instance().filter(is_master).is_some()
+    let stays = group.master_instance().is_some_and(answers_as_master)
         && diagnosis.name != "MasterRestartedEmpty";
     let others = instances.iter().filter(move |other| stays && other.addr != *master);
-    others.filter(is_master).map(move |ShownInstance { addr, .. }| {
+    others.filter(|other| answers_as_master(other)).map(move |ShownInstance { addr, .. }| {
         format!(
             "{addr} is a master too, but {master} stays the master, and writes that only {addr} has can be lost; to keep \
              {addr} instead, first make {master} its replica"
@@ -92,14 +91,16 @@ fn second_masters(group: &ShownGroup) -> impl Iterator<Item = String> {
 /// A warning if the master is down and no server can take its place.
 fn no_successor(group: &ShownGroup) -> Option<String> {
     let ShownGroup { name, master, instances, .. } = group;
-    let may_serve = |instance: &ShownInstance| {
-        instance.eligible || instance.state == "up" && instance.role == "master"
-    };
+    let may_serve = |instance: &ShownInstance| instance.eligible || answers_as_master(instance);
     (group.master_instance()?.state == "down" && !instances.iter().any(may_serve)).then(|| {
         format!(
             "{master} is down and no replica is eligible now, so {name} may stay without a master; status says why"
         )
     })
+}
+
+fn answers_as_master(instance: &ShownInstance) -> bool {
+    instance.state == "up" && instance.role == "master"
 }
 
 /// The names of the first groups, and the number of the others.

@@ -202,10 +202,10 @@ mod tests {
 
     /// The result of opening a connection to a port that closes all of them, and refuses them after `lifetime`.
     async fn open_to_closing_port(lifetime: Duration) -> Option<NotOpened> {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let addr = listener.local_addr().unwrap().to_string();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let addr = listener.local_addr().expect("it is bound").to_string();
         let close_all = async move { while listener.accept().await.is_ok() {} };
-        let logins = Logins::new(logins(&Config::default()).unwrap());
+        let logins = Logins::new(logins(&Config::default()).expect("the defaults are valid"));
         let dialer = ServerDialer::new("shop", logins, Arc::default());
         tokio::spawn(timeout(lifetime, close_all));
         dialer.open(addr.into()).await.err()

@@ -71,8 +71,8 @@ fn may_have_later_master(see: &See<'_>, histories: &BTreeSet<&ReplicationId>) ->
             // It may have restarted since its promotion, or have no history.
             return !is_related && watch.keys_now() != Some(0);
         }
-        let is_fed = facts.link_up() && !facts.has_silent_link();
-        is_related && is_fed && see.record.followed_by(facts).is_none()
+        let has_live_link = facts.link_up() && !facts.has_silent_link();
+        is_related && has_live_link && see.record.followed_by(facts).is_none()
     })
 }
 
