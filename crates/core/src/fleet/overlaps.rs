@@ -59,7 +59,8 @@ impl Fleet {
             let (without, history) = from.entry_without(&ctx, &addr, group)?;
             let removal = self.change(&owner, history.reason.clone(), Some(without));
             let mut with = group.entry().clone();
-            with.add_replica(&addr);
+            with.add_instance(&addr);
+            with.attach(&addr);
             let addition = self.change(name, format!("{addr} is a replica of {name}"), Some(with));
             Some([Change { history: Some(history.into()), ..removal }, addition])
         })

@@ -116,11 +116,10 @@ impl GroupEntry {
         self.edit(addr, |known| known.attached = true);
     }
 
-    /// Records a replica that the master lists, unless the group is full.
-    pub(crate) fn add_replica(&mut self, addr: &Addr) {
+    /// Adds an address to be probed, unless the group is full. It belongs to the group only once it is attached.
+    pub(crate) fn add_instance(&mut self, addr: &Addr) {
         if self.instances.len() < INSTANCES_PER_GROUP_MAX {
             self.instances.entry(addr.clone()).or_default();
-            self.attach(addr);
         }
     }
 

@@ -141,14 +141,11 @@ fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) {
             // The port is probed as a new instance, and replaces the other one if the same process answers.
             entry.edit(&from.clone(), |known| known.aliases.retain(|alias| alias != addr));
         }
-        match entry.instance_of(addr).cloned() {
-            Some(addr) if is_listed_rightly(see, facts, &addr) => entry.attach(&addr),
-            Some(_) => {}
-            None if see.is_foreign(addr) => {}
-            None => {
-                entry.add_replica(addr);
-                entry.edit(addr, |known| known.attached = is_listed_rightly(see, facts, addr));
-            }
+        if entry.instance_of(addr).is_none() && !see.is_foreign(addr) {
+            entry.add_instance(addr);
+        }
+        if let Some(addr) = entry.instance_of(addr).filter(|it| is_listed_rightly(see, facts, it)) {
+            entry.attach(&addr.clone());
         }
     }
 }
