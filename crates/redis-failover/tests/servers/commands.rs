@@ -488,6 +488,9 @@ fn bash_completes_commands_and_flags_with_one_dash_or_two() {
     assert_eq!(completed(&["redis-failover", "status", "--form"]), ["--format"]);
     assert_eq!(completed(&["redis-failover", "status", "--format", "j"]), ["json"]);
     assert_eq!(completed(&["redis-failover", "status", "-format", "j"]), ["json"]);
+    assert_eq!(completed(&["redis-failover", "--log_level", "d"]), ["debug"]);
+    assert_eq!(completed(&["redis-failover", "-fencing", "=", "m"]), ["min-replicas"]);
+    assert_eq!(completed(&["redis-failover", "-cluster_open", "\"\""]), ["true", "false"]);
 }
 
 #[test]
