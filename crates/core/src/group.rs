@@ -278,8 +278,12 @@ impl Lead {
         if !see.record.confirmed {
             // So far only an address is known.
             register(plan);
+            if !plan.is_proposing() && self.request.look(plan) {
+                return None;
+            }
             let why = "the master has never answered as a master, so the members of the group are unknown: if another \
-                       server is the master now, register the group again with that one; if not, start this one as a master";
+                       server is the master now, register the group again with that one; if not, start this one as a master, \
+                       or force a failover to an instance";
             return Some(why.to_owned());
         }
         if self.learning.learn_moved_address(plan) {

@@ -32,7 +32,7 @@ impl Group {
             flavor: see.record.flavor,
             epoch: see.record.epoch,
             master: see.record.master.clone(),
-            successor: successor(see),
+            successor: successor(see).filter(|_| see.record.confirmed),
             severity: severity(see, status),
             status,
             status_reason,
@@ -108,7 +108,10 @@ fn instance_view(see: &See<'_>, addr: &Addr, watch: &Watch) -> InstanceView {
         Some(Role::Master { .. }) => ("master", None),
         Some(Role::Replica { link, .. }) => ("replica", Some(link)),
     };
-    let eligible = see.eligible(addr);
+    let eligible = see.eligible(addr).and_then(|()| match see.record.confirmed {
+        true => Ok(()),
+        false => Err("needs a forced failover, because the master has never answered".to_owned()),
+    });
     let refuses = || *addr == see.record.master && see.master_refuses_writes();
     let how = if watch.how() == How::Replied && refuses() { How::Misconf } else { watch.how() };
     let state = watch.shown_state();

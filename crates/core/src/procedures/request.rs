@@ -9,7 +9,7 @@ use crate::event::{Answer, Refusal, RefusalCode, Replacement, RequestId, SWITCHO
 use crate::knowledge::See;
 use crate::plan::proposals::Uncommitted;
 use crate::plan::{Orders, Plan};
-use crate::record::{HistoryEntry, Kind, Outcome};
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome};
 use crate::time::Time;
 use crate::watch::Watch;
 
@@ -66,7 +66,7 @@ impl OpenRequest {
         id: RequestId,
         change: RequestedChange,
     ) -> bool {
-        if let Err((code, message)) = self.check(see, change.kind) {
+        if let Err((code, message)) = self.check(see, &change) {
             orders.push(Action::Answer { id, answer: Answer::Refused { code, message } });
             return false;
         }
@@ -74,19 +74,22 @@ impl OpenRequest {
         true
     }
 
-    fn check(&self, see: &See<'_>, kind: ChangeKind) -> Result<(), Refusal> {
+    fn check(&self, see: &See<'_>, change: &RequestedChange) -> Result<(), Refusal> {
         check_status(see)?;
         if see.record.saga.is_some() || self.is_open() {
             let why = "another change of the group is in progress; try again when it has finished";
             return Err((RefusalCode::Busy, why.to_owned()));
         }
-        if !see.record.confirmed {
-            return Err((
-                RefusalCode::Refused,
-                format!("{} has never answered as a master", see.record.master),
-            ));
+        let is_forced = change.kind == ChangeKind::Failover { force: true };
+        if !(see.record.confirmed || is_forced && change.to.is_some()) {
+            let why = format!(
+                "{} has never answered as a master, so the group may have another one: to replace it anyway, choose the \
+                 instance and force the failover",
+                see.record.master
+            );
+            return Err((RefusalCode::Refused, why));
         }
-        match kind {
+        match change.kind {
             ChangeKind::Switchover { timeout } if !SWITCHOVER_TIMEOUTS.contains(&timeout) => {
                 let [min, max, ms] =
                     [SWITCHOVER_TIMEOUTS.start(), SWITCHOVER_TIMEOUTS.end(), &timeout]
@@ -317,6 +320,20 @@ fn propose(
     if let Some(saga) = &mut entry.saga {
         (saga.deadline, saga.forced) = (deadline, forced);
     }
+    if !entry.confirmed {
+        confirm_on_request(see, &mut entry);
+    }
     plan.propose(format!("a change of master of {} that was asked for", see.name), entry, None);
     Replacement { id, dry_run: false, ..answer }
+}
+
+/// An operator who replaces the master of a new group says that it was the master. It and its replicas have to follow the next one.
+fn confirm_on_request(see: &See<'_>, entry: &mut GroupEntry) {
+    entry.confirmed = true;
+    entry.attach(&see.record.master);
+    for addr in see.other_addrs() {
+        if see.facts_of(addr).is_some_and(|facts| see.record.follows_master(facts)) {
+            entry.attach(addr);
+        }
+    }
 }

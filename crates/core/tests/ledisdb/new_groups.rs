@@ -42,6 +42,27 @@ fn a_replica_of_the_dead_old_master_is_not_promoted_beside_a_later_one() {
     (desk.server(1).mood, desk.server(3).link) = (Mood::Refuses, LOST);
     register_all(&mut desk);
     assert_eq!(desk.commands, []);
+    let view = desk.view();
+    assert_eq!((view.successor, view.instances.iter().any(|it| it.eligible)), (None, false));
+}
+
+#[test]
+fn a_forced_failover_replaces_a_master_that_has_never_answered() {
+    for chosen in [2, 3] {
+        let mut desk = after_failover(1);
+        (desk.server(1).mood, desk.server(3).link) = (Mood::Refuses, LOST);
+        register_all(&mut desk);
+        desk.force_failover(chosen);
+        desk.pass(30_000);
+        desk.server(1).mood = Mood::Serves;
+        desk.pass(30_000);
+        assert_eq!(desk.master(), chosen);
+        let old = desk.server(1);
+        assert!(old.read_only || old.follows == Some(chosen), "it accepts writes: {old:?}");
+        // Server 2 was never seen as a member, so it is left alone if it is not chosen.
+        let followed = [2, 3].map(|port| desk.server(port).follows);
+        assert_eq!(followed, [None, (chosen == 2).then_some(2)]);
+    }
 }
 
 #[test]

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use common::daemon::{Ended, Launch, instance};
 use common::scenario::{
-    assert_left_alone, assert_whole, guard, holds, on_each_kind, settle, times_told,
-    wait_for_diagnosis, wait_for_failover, wait_until_follows, wait_until_guarded,
+    assert_left_alone, assert_whole, force_failover, guard, holds, on_each_kind, settle,
+    times_told, wait_for_diagnosis, wait_for_failover, wait_until_follows, wait_until_guarded,
 };
 use common::wire::Wire;
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
@@ -110,6 +110,30 @@ fn starting_with_an_old_master_that_is_a_master_again_leaves_the_new_one_alone()
         });
         assert_eq!(group.server(&new).cmd(&["GET", "kept"]), "1");
         assert_left_alone(&daemon, &old);
+    });
+}
+
+#[test]
+fn a_master_that_has_never_answered_is_replaced_by_a_forced_failover_to_a_chosen_replica() {
+    on_each_kind(|kind| {
+        let mut group = Group::start(kind, 1);
+        let (old, new) = (group.master.addr(), group.replicas[0].addr());
+        group.master.cmd(&["SET", "kept", "1"]);
+        group.wait_in_step();
+        group.master.kill9();
+        let daemon = start(&new);
+        daemon.wait_until_said(&new, "force a failover");
+        daemon.wait_for_master(&old, PATIENCE);
+        for body in [r#"{"force":true}"#.to_owned(), format!(r#"{{"to":"{new}"}}"#)] {
+            let answer = daemon.post(&format!("/v1/groups/{new}/failover"), &body);
+            assert!(answer.body.contains("choose the instance and force"), "{}", answer.body);
+        }
+        let answer = force_failover(&daemon, &new, &new);
+        assert!(answer["warnings"].to_string().contains("has never answered"), "{answer}");
+        assert_eq!(daemon.get("/master").body, new);
+        group.master.restart();
+        group.master.wait_for_link(&group.replicas[0]);
+        assert_eq!(group.master.cmd(&["GET", "kept"]), "1");
     });
 }
 

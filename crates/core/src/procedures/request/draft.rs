@@ -178,7 +178,11 @@ pub(super) fn draft_failover(
         }
         Err(why) => return refused(format!("{target} {why}")),
     }
-    if let Some(best) = election.chosen.as_ref().filter(|best| *best != target) {
+    if !see.record.confirmed {
+        warnings.push(format!(
+            "{old} has never answered as a master: if another server than {target} has replaced it, that one stays a second master"
+        ));
+    } else if let Some(best) = election.chosen.as_ref().filter(|best| *best != target) {
         warnings.push(format!(
             "{best} would be promoted automatically; writes that {target} lacks are lost"
         ));
