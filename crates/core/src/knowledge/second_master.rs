@@ -35,7 +35,8 @@ enum Onset {
     Silent,
     /// It became a master while this node was watching.
     Standing,
-    /// It was already a master at this node's first probe, and may have accepted writes before.
+    /// It may have accepted writes before: it was a master at this node's first probe, or was replaced because it had lost its
+    /// data.
     Found,
 }
 
@@ -72,7 +73,8 @@ impl SecondMaster {
                 (onset, comeback.seen_at, comeback.earliest, comeback.offset)
             }
             Some(_) | None => {
-                (Onset::Standing, watch.standing_since().max(master_since), None, None)
+                let onset = if watch.lost_writes() { Onset::Found } else { Onset::Standing };
+                (onset, watch.standing_since().max(master_since), None, None)
             }
         };
         Self {
@@ -151,8 +153,11 @@ impl SecondMaster {
         let shared = successor.and_then(|facts| facts.second_offset).unwrap_or(0);
         let last_offset = after.filter(same).and_then(left_at);
         let unshared = last_offset.unwrap_or(0).saturating_sub(shared);
-        let bytes =
-            self.bytes(last_offset).map(|taken| self.manners.possibly_written(taken.min(unshared)));
+        let taken = match after.filter(same).zip(master).and_then(written_since_branch) {
+            Some(taken) if self.counts => Ok(taken),
+            Some(_) | None => self.bytes(last_offset),
+        };
+        let bytes = taken.map(|taken| self.manners.possibly_written(taken.min(unshared)));
         let ping_period_secs = after.and_then(|facts| facts.ping_period_secs);
         (self.describe(now, bytes, ping_period_secs), bytes.ok())
     }
@@ -203,4 +208,11 @@ impl SecondMaster {
             }
         }
     }
+}
+
+/// How far a former replica has written since it left the history of the recorded master, also before this node noticed that.
+fn written_since_branch((second, master): (&Facts, &Facts)) -> Option<u64> {
+    let left = second.second_replication_id.as_ref()?;
+    let left_at = second.second_offset.filter(|_| master.replication_id.as_ref() == Some(left))?;
+    second.offset.checked_sub(left_at)
 }

@@ -174,7 +174,7 @@ impl Watch {
         let Some(before) = &self.facts else { return false };
         let has_less = facts.lacks_writes_of(before);
         let stayed_master = before.is_master() && facts.is_master();
-        // A restart would have closed the connection.
+        // A restart would have closed the connection, or changed the mark.
         let may_have_restarted = self.doubted_at > before.asked_at;
         let is_flushed = has_less && stayed_master && !may_have_restarted;
         let lost = has_less && !is_flushed || may_have_restarted && facts.offset < replicated;

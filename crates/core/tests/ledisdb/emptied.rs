@@ -32,6 +32,33 @@ fn a_master_that_lost_data_is_replaced_by_a_replica_that_has_it() {
 }
 
 #[test]
+fn only_another_mark_tells_a_reboot_that_closed_no_connection_from_a_flush() {
+    for (mark, master) in [("second", 2), ("first", 1)] {
+        let mut desk = Desk::new();
+        desk.server(1).mark = Some("first");
+        desk.pass(1000);
+        desk.server(1).mood = Mood::JustCutOff;
+        desk.pass(500);
+        let server = desk.server(1);
+        (server.mood, server.mark, server.offset) = (Mood::Serves, Some(mark), 3);
+        desk.pass(1000);
+        assert_eq!(desk.master(), master);
+    }
+}
+
+#[test]
+fn the_writes_that_an_emptied_master_took_before_it_was_replaced_are_not_called_nothing() {
+    let mut desk = Desk::new();
+    desk.server(1).offset = 20;
+    blinks(&mut desk, 1);
+    desk.pass(1000);
+    desk.copied(1);
+    desk.pass(10_000);
+    let demotion = desk.of_kind(Kind::Demotion)[0];
+    assert_eq!(demotion.bytes_possibly_lost, None, "{}", demotion.reason);
+}
+
+#[test]
 fn a_master_that_lost_only_writes_after_its_last_check_is_replaced_too() {
     for (kept, master) in [(5, 2), (9, 1)] {
         let mut desk = Desk::new();

@@ -32,6 +32,17 @@ fn writes_to_a_master_that_was_only_silent_are_recorded_at_its_demotion() {
 }
 
 #[test]
+fn the_writes_of_a_replica_that_was_promoted_by_hand_count_from_its_promotion() {
+    let mut desk = Desk::new();
+    desk.promote_by_hand(2);
+    (desk.server(2).second_offset, desk.server(2).offset) = (Some(100), 150);
+    desk.pass(3000);
+    desk.server(2).offset += 14;
+    desk.pass(30_000);
+    assert_eq!(demotion(&desk).0.bytes_possibly_lost, Some(64));
+}
+
+#[test]
 fn the_pings_of_an_idle_master_that_was_cut_off_are_not_called_writes() {
     // (for how long it is silent, how its offset grows, the count, the sentence); it sends a ping every 10 s.
     for (silent_ms, grown, lost, sentence) in [
