@@ -164,6 +164,11 @@ impl Watch {
         self.trouble.is_some_and(|trouble| trouble.unreached)
     }
 
+    /// Whether it does not answer although its host accepts connections.
+    pub(crate) fn hangs(&self) -> bool {
+        self.trouble.is_some_and(|it| it.accepted && !it.unreached && it.refused.is_none())
+    }
+
     /// When the host accepted a connection again after unanswered attempts, during the current failure.
     pub fn reached_at(&self) -> Option<Time> {
         self.trouble.and_then(|trouble| trouble.reached)

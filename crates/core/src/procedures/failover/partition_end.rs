@@ -37,7 +37,9 @@ impl PartitionEnd {
         let master = see
             .master()
             .filter(|_| see.may_be_only_cut_off(seen.death) && !see.is_crash_reported())?;
-        let has_replica = see.other_addrs().any(|addr| see.serves(addr));
+        // Replicas that wait for a name server hang again and again, and answer for less time than the pause takes.
+        let has_replica = see.other_addrs().any(|addr| see.serves(addr))
+            || see.others().all(|(_, watch)| watch.hangs());
         if has_votes && has_replica {
             self.complete_at = see.now;
             if self.apart_during.take() == Some(seen.first_sign) {
