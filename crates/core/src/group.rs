@@ -37,7 +37,7 @@ use crate::plan::{Orders, Plan};
 use crate::policy::Policy;
 use crate::procedures::failover::Failover;
 use crate::procedures::fencing::Fences;
-use crate::procedures::learn::{Learning, register};
+use crate::procedures::learn::{Learning, register, why_unconfirmed};
 use crate::procedures::pause::Pause;
 use crate::procedures::repair::Repair;
 use crate::procedures::replicas::ReplicaReports;
@@ -281,10 +281,7 @@ impl Lead {
             if !plan.is_proposing() && self.request.look(plan) {
                 return None;
             }
-            let why = "the master has never answered as a master, so the members of the group are unknown: if another \
-                       server is the master now, register the group again with that one; if not, start this one as a master, \
-                       or force a failover to an instance";
-            return Some(why.to_owned());
+            return Some(why_unconfirmed(see));
         }
         if self.learning.learn_moved_address(plan) {
             return None;

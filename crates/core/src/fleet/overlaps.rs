@@ -19,6 +19,11 @@ impl Fleet {
             return;
         };
         let (socket, facts) = (socket.as_deref().unwrap_or(addr), facts.as_deref());
+        // A replica that is listed by mistake says nothing about the master.
+        let is_listed = entry.instances.get(addr).is_some_and(|known| known.listed);
+        if is_listed && *addr != entry.master && !facts.is_some_and(|it| entry.follows_master(it)) {
+            return;
+        }
         let owner = if let Some(owner) = self.owners.other_than(name, socket) {
             self.group(owner).is_some_and(|group| !group.disowns(socket, facts)).then_some(owner)
         } else {
@@ -70,8 +75,8 @@ impl Fleet {
     fn merge_new(&mut self, name: &GroupName) {
         let Some(group) = self.group(name) else { return };
         // Another group may now own the registered master, or the server that it leads to.
-        let master = Some(&group.entry().master);
-        let owner = [master, group.leads_to()]
+        let (master, leads_to) = (&group.entry().master, group.leads_to());
+        let owner = [Some(master), leads_to.as_ref()]
             .into_iter()
             .flatten()
             .find_map(|addr| self.owners.other_than(name, addr));

@@ -180,7 +180,9 @@ fn duration_ms(history: &HistoryEntry) -> f64 {
         .filter(|_| has_one_clock)
         .map(|at| millis(at.since(history.started_at)));
     let steps = history.steps.iter().map(|step| step.at_ms);
-    steps.chain(history.write_gap_ms).chain(whole).fold(0.0, f64::max)
+    // The master may have died long before a request.
+    let gap = history.write_gap_ms.filter(|_| history.kind != Kind::ManualFailover);
+    steps.chain(gap).chain(whole).fold(0.0, f64::max)
 }
 
 fn of_end(history: &HistoryEntry) -> Option<NoticeText> {

@@ -17,6 +17,17 @@ impl Knowledge {
         self.record.master_run_id.as_ref().or_else(|| self.master()?.process_id())
     }
 
+    /// The server that a registered address leads to, when it is a replica. A loopback address means the host of that replica.
+    pub(crate) fn leads_to(&self) -> Option<Addr> {
+        let (replica, watch) = (&self.record.master, self.master()?);
+        let of = watch.current()?.follows()?;
+        let is_remote = is_of_another_host(of, watch.socket().unwrap_or(replica));
+        match is_remote && self.record.instance_called(of).is_none() {
+            true => Addr::new(replica.host(), of.port()).ok(),
+            false => Some(of.clone()),
+        }
+    }
+
     /// The other groups that have an address or the process of this group's master.
     pub(crate) fn rivals<'a>(&'a self, owners: &'a Owners) -> impl Iterator<Item = &'a GroupName> {
         let by_process =

@@ -238,8 +238,8 @@ impl See<'_> {
         })
     }
 
-    /// Whether a master has the group's history, and has accepted no write since it left that history.
-    fn has_no_own_writes(&self, facts: &Facts) -> bool {
+    /// Whether a server has the group's history, and has accepted no write since it left that history.
+    pub(crate) fn has_no_own_writes(&self, facts: &Facts) -> bool {
         self.record.has_history(&facts.replication_id)
             || self.record.has_history(&facts.second_replication_id)
                 && !facts.has_grown_since_branch()
@@ -249,6 +249,13 @@ impl See<'_> {
     pub(crate) fn other_group_of(&self, facts: &Facts) -> Option<&GroupName> {
         let id = facts.replication_id.as_ref().filter(|id| !self.record.lineage.contains(id))?;
         self.ctx.owners.of_history(id).filter(|owner| **owner != self.name)
+    }
+
+    /// The other group whose data an instance has, or whose server it follows.
+    pub(crate) fn other_group_at(&self, addr: &Addr) -> Option<&GroupName> {
+        let facts = self.facts_of(addr)?;
+        self.other_group_of(facts)
+            .or_else(|| self.record.other_group_followed_by(self.ctx.owners, addr, facts))
     }
 
     /// Like [`Self::other_group_of`], but also for a master that has restarted with a dump of that group, and begun a new

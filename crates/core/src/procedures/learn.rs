@@ -20,7 +20,7 @@ mod register;
 
 use copies::{CopiedAfterLoss, CopyReceivers};
 use moved_name::MovedName;
-pub(crate) use register::register;
+pub(crate) use register::{register, why_unconfirmed};
 
 /// What is remembered between two looks. It outlives a change of leader.
 #[derive(Debug, Default)]

@@ -9,13 +9,13 @@ use crate::event::{Answer, Refusal, RefusalCode, Replacement, RequestId, SWITCHO
 use crate::knowledge::See;
 use crate::plan::proposals::Uncommitted;
 use crate::plan::{Orders, Plan};
-use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome};
+use crate::record::{HistoryEntry, Kind, Outcome};
 use crate::time::Time;
 use crate::watch::Watch;
 
 mod draft;
 
-use draft::{ChangeDraft, draft_failover, draft_switchover};
+use draft::{ChangeDraft, draft_failover, draft_switchover, joins};
 
 /// How long the answer waits for slow replicas, plus the timeout of a switchover. A forwarded request times out 2 s later.
 const REPLICAS_AWAITED: Duration = Duration::from_secs(16);
@@ -320,20 +320,12 @@ fn propose(
     if let Some(saga) = &mut entry.saga {
         (saga.deadline, saga.forced) = (deadline, forced);
     }
-    if !entry.confirmed {
-        confirm_on_request(see, &mut entry);
-    }
-    plan.propose(format!("a change of master of {} that was asked for", see.name), entry, None);
-    Replacement { id, dry_run: false, ..answer }
-}
-
-/// An operator who replaces the master of a new group says that it was the master. It and its replicas have to follow the next one.
-fn confirm_on_request(see: &See<'_>, entry: &mut GroupEntry) {
-    entry.confirmed = true;
-    entry.attach(&see.record.master);
-    for addr in see.other_addrs() {
-        if see.facts_of(addr).is_some_and(|facts| see.record.follows_master(facts)) {
+    if forced {
+        entry.confirmed = true;
+        for addr in see.watches.keys().filter(|addr| joins(see, addr, &answer.new_master)) {
             entry.attach(addr);
         }
     }
+    plan.propose(format!("a change of master of {} that was asked for", see.name), entry, None);
+    Replacement { id, dry_run: false, ..answer }
 }

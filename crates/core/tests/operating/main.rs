@@ -11,6 +11,7 @@ mod failed_copies;
 mod hooks;
 mod identity;
 mod key_counts;
+mod later_masters;
 mod meanwhile;
 mod pauses;
 mod replicas;

@@ -259,3 +259,54 @@ fn no_group_is_removed_because_the_name_of_its_master_leads_to_another_one() {
         }
     }
 }
+
+/// The group `a` lists, by its name, the replica 6 of the group `b`.
+fn a_lists_a_replica_of_b(is_master_dead: bool) -> Desk {
+    let mut desk = servers(Flavor::Redis);
+    desk.reuse_for_b(6);
+    desk.ask(Request::Add(vec![spec("b", 5, &[])]));
+    desk.pass(3000);
+    if is_master_dead {
+        desk.servers.remove(&ip(1));
+    }
+    desk.ask(Request::Add(vec![GroupSpec { replicas: vec![on_host("new")], ..spec("a", 1, &[]) }]));
+    desk.pass(3000);
+    desk
+}
+
+#[test]
+fn a_new_group_stays_if_only_a_listed_replica_belongs_to_another_one() {
+    for is_master_dead in [false, true] {
+        assert_eq!(a_lists_a_replica_of_b(is_master_dead).groups_with(1), ["a"]);
+    }
+}
+
+#[test]
+fn a_forced_failover_to_a_server_of_another_group_is_refused() {
+    let mut desk = a_lists_a_replica_of_b(false);
+    let (group, to) = (name("a"), Some(on_host("new")));
+    let request = Request::Failover { group, to, force: true, dry_run: false, by: None };
+    desk.handle(Event::Request { id: 2, request });
+    desk.pass(2000);
+    let answer = format!("{:?}", desk.answers);
+    assert!(answer.contains("new:1 is a server of the group b"), "{answer}");
+}
+
+#[test]
+fn a_remote_replica_that_follows_a_loopback_address_leads_to_its_own_host() {
+    let on_its_host = Addr::new(ip(2).host(), 7).expect("an address");
+    for (is_local_registered, is_master_dead) in [(false, false), (true, false), (false, true)] {
+        let mut desk = Desk::new(&[(7, master_of(&[]))]);
+        desk.histories.insert(addr(7), "local");
+        desk.servers.insert(ip(2), replica_of(7));
+        desk.servers.extend((!is_master_dead).then(|| (on_its_host.clone(), master_of(&[1]))));
+        desk.ask(Request::Add(specs(if is_local_registered { &[7] } else { &[] })));
+        desk.ask(Request::Add(vec![spec("a", 2, &[])]));
+        desk.pass(5000);
+        let settled = desk.fleet.record().revision(&name("a"));
+        desk.pass(60_000);
+        let record = desk.fleet.record();
+        assert_eq!(record.entry(&name("a")).map(|entry| &entry.master), Some(&on_its_host));
+        assert_eq!(record.revision(&name("a")), settled);
+    }
+}

@@ -7,6 +7,7 @@ use crate::instance::ReplicationId;
 use crate::knowledge::See;
 use crate::plan::Plan;
 use crate::record::{GroupEntry, Known};
+use crate::view::How;
 use crate::watch::Watch;
 
 /// Confirms the recorded master of a new group, or records the server that it follows in its place.
@@ -35,22 +36,41 @@ pub(crate) fn register(plan: &mut Plan<'_>) {
         return;
     }
     let mut entry = see.record.draft();
-    let Some(of) = facts.follows() else {
+    let Some((name, of)) = facts.follows().zip(see.leads_to()) else {
         (entry.confirmed, entry.flavor) = (true, Some(facts.flavor));
         entry.attach(master);
         return plan.propose(format!("{master} is a master"), entry, None);
     };
-    entry.master = match see.record.instance_called(of) {
-        _ if see.is_foreign(of) => return,
+    entry.master = match see.record.instance_called(&of) {
+        _ if see.is_foreign(&of) => return,
         // A ring of replicas must not be followed for ever.
         Some(known) if !may_be_master(see, known) => return,
         Some(known) => known.clone(),
         None => {
             entry.instances.insert(of.clone(), Known::default());
-            of.clone()
+            of
         }
     };
+    entry.add_master_name(name);
     plan.propose(format!("{master} leads to {}", entry.master), entry, None);
+}
+
+/// Why nothing is done for a new group, and what an operator can do.
+pub(crate) fn why_unconfirmed(see: &See<'_>) -> String {
+    let why = "the master has never answered as a master, so the members of the group are unknown";
+    if see.master().is_some_and(|watch| matches!(watch.how(), How::Auth | How::Loading | How::Busy))
+    {
+        // The diagnosis has the cause.
+        return why.to_owned();
+    }
+    let force = match see.other_addrs().any(|addr| see.serves(addr)) {
+        true => ", or force a failover to an instance",
+        false => "",
+    };
+    format!(
+        "{why}: start it as a master{force}; if a server outside the group is the master now, remove the group, and \
+         register it with that one"
+    )
 }
 
 /// Whether an instance answers as a master, or is dead and all others follow it. One that does not may be a later master.

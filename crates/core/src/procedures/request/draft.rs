@@ -167,6 +167,12 @@ pub(super) fn draft_failover(
         (None, Some(chosen)) => chosen,
         (None, None) => return no_successor(&election, |_| None),
     };
+    if let Some(group) = see.other_group_at(target) {
+        return refused(format!(
+            "{target} is a server of the group {group}, whose data would replace those of this group: if you want that, \
+             remove {group} first"
+        ));
+    }
     match judge(&contest, target) {
         Ok(_) => {}
         // Another address of the master is only of use if the recorded one does not answer.
@@ -182,10 +188,16 @@ pub(super) fn draft_failover(
         warnings.push(format!(
             "{old} has never answered as a master: if another server than {target} has replaced it, that one stays a second master"
         ));
-    } else if let Some(best) = election.chosen.as_ref().filter(|best| *best != target) {
+    } else if see.is_unrelated(target) {
         warnings.push(format!(
-            "{best} would be promoted automatically; writes that {target} lacks are lost"
+            "{target} may be a different server, because it shares no replication history with the group: its data replace \
+             those of every instance that follows it"
         ));
+    }
+    if let Some(best) = election.chosen.as_ref().filter(|best| *best != target) {
+        let is =
+            if see.record.confirmed { "would be promoted automatically" } else { "ranks first" };
+        warnings.push(format!("{best} {is}; writes that {target} lacks are lost"));
     }
     if is_healthy && see.facts_of(target).is_some_and(|it| !it.is_master() && !it.link_up()) {
         warnings.push(format!("{target} has no link to {old}, and gets no new writes"));
@@ -252,7 +264,10 @@ fn judge_old_master(
             why
         }
         (None, None) if is_healthy => {
-            let why = format!("{old} is healthy: use switchover, which loses nothing");
+            let why = match chosen.and_then(|to| why_misses_writes(see, to)) {
+                Some(_) => format!("{old} is healthy, so only force replaces it by this instance"),
+                None => format!("{old} is healthy: use switchover, which loses nothing"),
+            };
             if !force {
                 return refused(why);
             }
@@ -319,7 +334,10 @@ fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterato
     let old = &see.record.master;
     let (mut others, mut later) = (Vec::new(), Vec::new());
     for (addr, watch) in see.others().filter(|(addr, _)| *addr != target) {
-        if watch.away() {
+        if !(see.record.is_attached(addr) && see.is_ours(addr) || joins(see, addr, target)) {
+            let stays = if watch.takes_writes() { ", and stays a second master" } else { "" };
+            later.push(format!("{addr} may not belong to the group: it is left alone{stays}"));
+        } else if watch.away() {
             later.push(format!("{addr} does not answer, and follows {target} when it is back"));
         } else {
             others.push(addr);
@@ -333,6 +351,20 @@ fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterato
         ),
         false => format!("{old} is made a replica of {target} when it is back"),
     }])
+}
+
+/// Whether an instance becomes a member when an operator forces a failover to `target`: it is the master of a new group or follows
+/// that, or it has the data of `target`. The end of a chain does not.
+pub(super) fn joins(see: &See<'_>, addr: &Addr, target: &Addr) -> bool {
+    let (record, facts) = (&see.record, see.facts_of(addr));
+    let has_its_data = facts.zip(see.facts_of(target)).is_some_and(|(facts, chosen)| {
+        let has_same_history =
+            facts.replication_id.is_some() && facts.replication_id == chosen.replication_id;
+        let is_beside = facts.is_master() || facts.follows() == chosen.follows();
+        has_same_history && is_beside || record.followed_by(facts) == Some(target)
+    });
+    let is_old = *addr == record.master || facts.is_some_and(|facts| record.follows_master(facts));
+    has_its_data || is_old && !record.confirmed
 }
 
 /// Who asked, to be appended to a sentence.
