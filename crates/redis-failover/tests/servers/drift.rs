@@ -89,6 +89,7 @@ fn a_manually_demoted_master_is_restored_or_its_successor_is_adopted() {
         group.master.replica_of(heir);
         daemon.wait_for_master(&heir.addr(), PATIENCE);
         wait_for_entry(&daemon, &name, ("adoption", &name, "done"));
+        daemon.wait_for_log(&format!("was made the master by hand in place of {name}"), PATIENCE);
         wait_until_follows(&daemon, &name, &group.replicas[0], heir);
         let view = wait_until_healthy(&daemon, &name);
         assert_eq!((view["master"].as_str(), epoch(&view)), (Some(&*heir.addr()), 2));
