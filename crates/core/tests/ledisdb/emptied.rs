@@ -50,7 +50,11 @@ fn only_another_mark_tells_a_reboot_that_closed_no_connection_from_a_flush() {
 fn the_writes_that_an_emptied_master_took_before_it_was_replaced_are_not_called_nothing() {
     let mut desk = Desk::new();
     desk.server(1).offset = 20;
+    // The replicas answer late, so that the failover comes after the return of the master.
+    (desk.server(2).mood, desk.server(3).mood) = (Mood::JustCutOff, Mood::JustCutOff);
     blinks(&mut desk, 1);
+    desk.pass(300);
+    (desk.server(2).mood, desk.server(3).mood) = (Mood::Serves, Mood::Serves);
     desk.pass(1000);
     desk.copied(1);
     desk.pass(10_000);
