@@ -136,9 +136,11 @@ impl Watch {
                 let before = self.last_reply;
                 let mut changed =
                     facts.as_mut().is_some_and(|facts| self.mark.take_from(now, facts));
-                if facts.as_ref().is_some_and(|facts| self.has_new_mark_since(facts.asked_at)) {
+                if let Some(facts) =
+                    facts.as_ref().filter(|it| self.has_new_mark_since(it.asked_at))
+                {
                     // A host that reboots closes no connection, and a new one may answer before the old one is reset.
-                    self.doubted_at = now;
+                    self.doubted_at = self.doubted_at.max(facts.asked_at);
                 }
                 let process = facts.as_ref().map(|facts| facts.run_id.clone());
                 let has_no_count = facts.as_ref().is_some_and(|facts| facts.keys.is_none());

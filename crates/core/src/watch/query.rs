@@ -70,8 +70,8 @@ impl Watch {
         self.answers_since
     }
 
-    /// The time of the last sign that the process may have been replaced: a closed or refused connection, or a silence long
-    /// enough for a host restart. A slow answer is not such a sign.
+    /// The time of the last sign that the process may have been replaced: a closed or refused connection, another mark, or a
+    /// silence long enough for a host restart. A slow answer is not such a sign.
     pub fn doubted_at(&self) -> Time {
         self.doubted_at
     }
