@@ -20,7 +20,8 @@ impl Group {
 
     /// The server that a registered address leads to, when it is a replica.
     pub(crate) fn leads_to(&self) -> Option<Addr> {
-        self.knowledge.leads_to()
+        let name = self.knowledge.watches.current(&self.entry().master)?.follows()?;
+        Some(self.knowledge.followed_address(name))
     }
 
     /// Whether the master of another group is this one's: it has the same address, or answers as a master to both.

@@ -36,11 +36,12 @@ pub(crate) fn register(plan: &mut Plan<'_>) {
         return;
     }
     let mut entry = see.record.draft();
-    let Some((name, of)) = facts.follows().zip(see.leads_to()) else {
+    let Some(name) = facts.follows() else {
         (entry.confirmed, entry.flavor) = (true, Some(facts.flavor));
         entry.attach(master);
         return plan.propose(format!("{master} is a master"), entry, None);
     };
+    let of = see.followed_address(name);
     entry.master = match see.record.instance_called(&of) {
         _ if see.is_foreign(&of) => return,
         // A ring of replicas must not be followed for ever.

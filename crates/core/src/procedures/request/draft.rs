@@ -186,7 +186,8 @@ pub(super) fn draft_failover(
     }
     if !see.record.confirmed {
         warnings.push(format!(
-            "{old} has never answered as a master: if another server than {target} has replaced it, that one stays a second master"
+            "{old} has never answered as a master: if a server other than {target} has replaced it, that one stays a \
+             second master"
         ));
     } else if see.is_unrelated(target) {
         warnings.push(format!(
@@ -334,13 +335,13 @@ fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterato
     let old = &see.record.master;
     let (mut others, mut later) = (Vec::new(), Vec::new());
     for (addr, watch) in see.others().filter(|(addr, _)| *addr != target) {
-        if !(see.record.is_attached(addr) && see.is_ours(addr) || joins(see, addr, target)) {
+        if watch.away() {
+            later.push(format!("{addr} does not answer, and follows {target} when it is back"));
+        } else if see.record.is_attached(addr) && see.is_ours(addr) || joins(see, addr, target) {
+            others.push(addr);
+        } else {
             let stays = if watch.takes_writes() { ", and stays a second master" } else { "" };
             later.push(format!("{addr} may not belong to the group: it is left alone{stays}"));
-        } else if watch.away() {
-            later.push(format!("{addr} does not answer, and follows {target} when it is back"));
-        } else {
-            others.push(addr);
         }
     }
     let are = if others.len() == 1 { "is" } else { "are" };
