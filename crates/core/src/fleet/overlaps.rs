@@ -75,8 +75,8 @@ impl Fleet {
     fn merge_new(&mut self, name: &GroupName) {
         let Some(group) = self.group(name) else { return };
         // Another group may now own the registered master, or the server that it leads to.
-        let (master, leads_to) = (&group.entry().master, group.leads_to());
-        let owner = [Some(master), leads_to.as_ref()]
+        let master = Some(&group.entry().master);
+        let owner = [master, group.leads_to()]
             .into_iter()
             .flatten()
             .find_map(|addr| self.owners.other_than(name, addr));

@@ -19,9 +19,8 @@ impl Group {
     }
 
     /// The server that a registered address leads to, when it is a replica.
-    pub(crate) fn leads_to(&self) -> Option<Addr> {
-        let name = self.knowledge.watches.current(&self.entry().master)?.follows()?;
-        Some(self.knowledge.followed_address(name))
+    pub(crate) fn leads_to(&self) -> Option<&Addr> {
+        self.knowledge.watches.current(&self.entry().master)?.follows()
     }
 
     /// Whether the master of another group is this one's: it has the same address, or answers as a master to both.

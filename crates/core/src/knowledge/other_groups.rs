@@ -10,23 +10,11 @@ use crate::node::GroupName;
 use crate::owners::Owners;
 use crate::record::GroupEntry;
 use crate::view::How;
-use crate::watch::Watch;
 
 impl Knowledge {
     /// The run id or the mark of the master. The record comes first, because the address may lead to a stranger now.
     pub(crate) fn master_process(&self) -> Option<&Arc<str>> {
         self.record.master_run_id.as_ref().or_else(|| self.master()?.process_id())
-    }
-
-    /// Where this node finds the server that a registered replica follows as `name`. A loopback address means the host of that
-    /// replica.
-    pub(crate) fn followed_address(&self, name: &Addr) -> Addr {
-        let replica = &self.record.master;
-        let socket = self.master().and_then(Watch::socket).unwrap_or(replica);
-        let is_remote =
-            is_of_another_host(name, socket) && self.record.instance_called(name).is_none();
-        let on_its_host = Addr::new(replica.host(), name.port()).ok();
-        on_its_host.filter(|_| is_remote).unwrap_or_else(|| name.clone())
     }
 
     /// The other groups that have an address or the process of this group's master.

@@ -87,7 +87,7 @@ impl See<'_> {
                  another server, which is left alone; forget it in this group"
             ));
         }
-        if self.has_no_own_writes(facts) {
+        if self.has_only_known_writes(facts) {
             return None;
         }
         if known.may_return_as_master() {
@@ -238,8 +238,23 @@ impl See<'_> {
         })
     }
 
-    /// Whether a server has the group's history, and has accepted no write since it left that history.
-    pub(crate) fn has_no_own_writes(&self, facts: &Facts) -> bool {
+    /// Whether a replica has received writes from a member that was made a master without this node noticing. Both may be
+    /// members only because a master that was cut off still listed them.
+    pub(crate) fn has_later_writes(&self, addr: &Addr) -> bool {
+        let Some(facts) = self.watches.facts(addr) else { return false };
+        let Some(of) = self.record.followed_by(facts) else { return false };
+        let was_master = self.record.instances.get(of).is_some_and(|known| known.was_master);
+        // A replica that starts from an append-only file reports a random history.
+        let has_received = facts.was_linked() || self.record.shares_history(facts);
+        !(was_master || self.record.may_have_promoted(of) || self.members.followed(addr).is_some())
+            && facts.replication_id.is_some()
+            && has_received
+            && !self.has_only_known_writes(facts)
+            && self.watches.keys_now(addr) != Some(0)
+    }
+
+    /// Whether a server has the group's history, and has got no write since it left that history.
+    fn has_only_known_writes(&self, facts: &Facts) -> bool {
         self.record.has_history(&facts.replication_id)
             || self.record.has_history(&facts.second_replication_id)
                 && !facts.has_grown_since_branch()
@@ -251,11 +266,13 @@ impl See<'_> {
         self.ctx.owners.of_history(id).filter(|owner| **owner != self.name)
     }
 
-    /// The other group whose data an instance has, or whose server it follows.
+    /// The other group whose data an instance has, whose server it follows, or to whose address its name leads.
     pub(crate) fn other_group_at(&self, addr: &Addr) -> Option<&GroupName> {
-        let facts = self.facts_of(addr)?;
+        let (facts, owners) = (self.facts_of(addr)?, self.ctx.owners);
+        let socket = self.watches.get(addr)?.socket().filter(|_| !self.record.is_related(facts));
         self.other_group_of(facts)
-            .or_else(|| self.record.other_group_followed_by(self.ctx.owners, addr, facts))
+            .or_else(|| self.record.other_group_followed_by(owners, addr, facts))
+            .or_else(|| owners.other_than(&self.name, socket?))
     }
 
     /// Like [`Self::other_group_of`], but also for a master that has restarted with a dump of that group, and begun a new

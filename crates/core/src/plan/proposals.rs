@@ -117,7 +117,7 @@ impl Plan<'_> {
         saga.history.new_master = Some(target.clone());
         saga.history.write_gap_ms = Some(millis(write_gap(see, &saga.history)));
         saga.promoted_at = facts.second_offset;
-        let mut entry = GroupEntry { saga: Some(saga), ..see.record.draft() };
+        let mut entry = GroupEntry { saga: Some(saga), confirmed: true, ..see.record.draft() };
         entry.make_master(target);
         // A master that was already dead at the first probe never reported its flavor.
         entry.flavor = Some(facts.flavor);

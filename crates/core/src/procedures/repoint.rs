@@ -395,6 +395,7 @@ fn can_follow(see: &See<'_>, addr: &Addr) -> bool {
         // address of another server.
         && see.record.is_attached(addr)
         && see.is_ours(addr)
+        && !see.has_later_writes(addr)
         && !see.is_the_master_itself(addr)
         && see.members.stood_in_for(addr).is_none()
         && see.record.address_for(addr, &see.record.master).is_some()

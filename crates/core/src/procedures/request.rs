@@ -15,7 +15,7 @@ use crate::watch::Watch;
 
 mod draft;
 
-use draft::{ChangeDraft, draft_failover, draft_switchover, joins};
+use draft::{ChangeDraft, draft_failover, draft_switchover, joins_by_force};
 
 /// How long the answer waits for slow replicas, plus the timeout of a switchover. A forwarded request times out 2 s later.
 const REPLICAS_AWAITED: Duration = Duration::from_secs(16);
@@ -321,8 +321,8 @@ fn propose(
         (saga.deadline, saga.forced) = (deadline, forced);
     }
     if forced {
-        entry.confirmed = true;
-        for addr in see.watches.keys().filter(|addr| joins(see, addr, &answer.new_master)) {
+        for addr in see.watches.keys().filter(|addr| joins_by_force(see, addr, &answer.new_master))
+        {
             entry.attach(addr);
         }
     }

@@ -209,13 +209,15 @@ fn a_replica_that_missed_writes_is_not_passed_over_for_one_with_even_less() {
 /// Replicas do that while they wait for a name server.
 #[test]
 fn replicas_that_answer_only_for_moments_replace_a_master_whose_host_is_lost() {
-    let mut desk = Desk::new();
-    desk.server(1).mood = Mood::Unreachable;
-    for (mood, ms) in [(Mood::Hangs, 10_000), (Mood::Serves, 900)] {
-        for port in [2, 3] {
-            (desk.server(port).mood, desk.server(port).link) = (mood, LOST);
+    for is_one_dead in [false, true] {
+        let mut desk = Desk::new();
+        desk.server(1).mood = Mood::Unreachable;
+        for (mood, ms) in [(Mood::Hangs, 10_000), (Mood::Serves, 900)] {
+            (desk.server(2).mood, desk.server(2).link) = (mood, LOST);
+            desk.server(3).mood = if is_one_dead { Mood::Refuses } else { mood };
+            desk.server(3).link = LOST;
+            desk.pass(ms);
         }
-        desk.pass(ms);
+        assert_eq!(desk.master(), 2, "{:?}", desk.view().diagnosis);
     }
-    assert_eq!(desk.master(), 2, "{:?}", desk.view().diagnosis);
 }

@@ -283,30 +283,17 @@ fn a_new_group_stays_if_only_a_listed_replica_belongs_to_another_one() {
 
 #[test]
 fn a_forced_failover_to_a_server_of_another_group_is_refused() {
-    let mut desk = a_lists_a_replica_of_b(false);
-    let (group, to) = (name("a"), Some(on_host("new")));
-    let request = Request::Failover { group, to, force: true, dry_run: false, by: None };
-    desk.handle(Event::Request { id: 2, request });
-    desk.pass(2000);
-    let answer = format!("{:?}", desk.answers);
-    assert!(answer.contains("new:1 is a server of the group b"), "{answer}");
-}
-
-#[test]
-fn a_remote_replica_that_follows_a_loopback_address_leads_to_its_own_host() {
-    let on_its_host = Addr::new(ip(2).host(), 7).expect("an address");
-    for (is_local_registered, is_master_dead) in [(false, false), (true, false), (false, true)] {
-        let mut desk = Desk::new(&[(7, master_of(&[]))]);
-        desk.histories.insert(addr(7), "local");
-        desk.servers.insert(ip(2), replica_of(7));
-        desk.servers.extend((!is_master_dead).then(|| (on_its_host.clone(), master_of(&[1]))));
-        desk.ask(Request::Add(specs(if is_local_registered { &[7] } else { &[] })));
-        desk.ask(Request::Add(vec![spec("a", 2, &[])]));
-        desk.pass(5000);
-        let settled = desk.fleet.record().revision(&name("a"));
-        desk.pass(60_000);
-        let record = desk.fleet.record();
-        assert_eq!(record.entry(&name("a")).map(|entry| &entry.master), Some(&on_its_host));
-        assert_eq!(record.revision(&name("a")), settled);
+    let mut without_histories = servers(Flavor::Ledisdb);
+    without_histories.sockets.insert(on_host("new"), ip(5));
+    let a = GroupSpec { replicas: vec![on_host("new")], ..spec("a", 1, &[]) };
+    without_histories.ask(Request::Add(vec![a, spec("b", 5, &[])]));
+    without_histories.pass(3000);
+    for mut desk in [a_lists_a_replica_of_b(false), without_histories] {
+        let (group, to) = (name("a"), Some(on_host("new")));
+        let request = Request::Failover { group, to, force: true, dry_run: false, by: None };
+        desk.handle(Event::Request { id: 2, request });
+        desk.pass(2000);
+        let answer = format!("{:?}", desk.answers);
+        assert!(answer.contains("new:1 is a server of the group b"), "{answer}");
     }
 }

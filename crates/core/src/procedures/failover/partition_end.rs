@@ -37,9 +37,7 @@ impl PartitionEnd {
         let master = see
             .master()
             .filter(|_| see.may_be_only_cut_off(seen.death) && !see.is_crash_reported())?;
-        // Replicas that wait for a name server hang again and again, and answer for less time than the pause takes.
-        let has_replica = see.other_addrs().any(|addr| see.serves(addr))
-            || see.others().all(|(_, watch)| watch.hangs());
+        let has_replica = see.other_addrs().any(|addr| see.serves(addr)) || replicas_only_hang(see);
         if has_votes && has_replica {
             self.complete_at = see.now;
             if self.apart_during.take() == Some(seen.first_sign) {
@@ -53,4 +51,11 @@ impl PartitionEnd {
         }
         Some(self.pause_until).filter(|until| see.now < *until)
     }
+}
+
+/// Whether the hosts of all replicas answer, and some replica hangs. Replicas that wait for a name server do so again and again,
+/// and answer for less time than the pause takes.
+fn replicas_only_hang(see: &See<'_>) -> bool {
+    see.others().any(|(_, watch)| watch.hangs())
+        && see.others().all(|(_, watch)| watch.hangs() || watch.refused_since().is_some())
 }

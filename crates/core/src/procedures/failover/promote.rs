@@ -227,7 +227,8 @@ impl Failover {
             see.sees_dead().map(|seen| seen.first_sign).or(self.reading_since()).unwrap_or(see.now);
         let untried = Contest { tried: &saga.attempts, ..see.contest(Some(first_sign)) };
         let election = elect_successor(&Contest { read_after: Some(first_sign), ..untried });
-        let goes_on = !is_master_back(see);
+        // A master that has never answered may have a successor already, so only the operator can choose.
+        let goes_on = see.record.confirmed && !is_master_back(see);
         let has_unasked = || elect_successor(&untried).chosen.is_some();
         if goes_on && election.chosen.is_none() && has_unasked() {
             // Another replica may be able to take over, and was not asked since the master died, as far as this node knows:

@@ -36,23 +36,21 @@ pub(crate) fn register(plan: &mut Plan<'_>) {
         return;
     }
     let mut entry = see.record.draft();
-    let Some(name) = facts.follows() else {
+    let Some(of) = facts.follows() else {
         (entry.confirmed, entry.flavor) = (true, Some(facts.flavor));
         entry.attach(master);
         return plan.propose(format!("{master} is a master"), entry, None);
     };
-    let of = see.followed_address(name);
-    entry.master = match see.record.instance_called(&of) {
-        _ if see.is_foreign(&of) => return,
+    entry.master = match see.record.instance_called(of) {
+        _ if see.is_foreign(of) => return,
         // A ring of replicas must not be followed for ever.
         Some(known) if !may_be_master(see, known) => return,
         Some(known) => known.clone(),
         None => {
             entry.instances.insert(of.clone(), Known::default());
-            of
+            of.clone()
         }
     };
-    entry.add_master_name(name);
     plan.propose(format!("{master} leads to {}", entry.master), entry, None);
 }
 

@@ -143,7 +143,7 @@ fn of_replica(
         return is_without_link(see, watch, facts).then(|| Defect::repoint(why()));
     }
     Some(match followed {
-        Some(of) => follows_member(see, addr, of, facts),
+        Some(of) => follows_member(see, addr, of),
         None => follows_unknown(see, addr, of, facts, has_moved),
     })
 }
@@ -190,7 +190,7 @@ fn follows_unknown(
 }
 
 /// A replica follows another instance of the group than the recorded master.
-fn follows_member(see: &See<'_>, addr: &Addr, of: &Addr, facts: &Facts) -> Defect {
+fn follows_member(see: &See<'_>, addr: &Addr, of: &Addr) -> Defect {
     let master = &see.record.master;
     let up =
         |addr: &Addr| see.watches.get(addr).filter(|watch| watch.state() == State::Up)?.facts();
@@ -214,12 +214,9 @@ fn follows_member(see: &See<'_>, addr: &Addr, of: &Addr, facts: &Facts) -> Defec
             "{addr} follows {of}, and neither was ever seen to follow {master}: if they have the newer data, force a failover \
              to one of them; if not, point them at {master}"
         ))
-    } else if !(by_hand || was_master || see.record.may_have_promoted(of))
-        && has_unknown_writes(see, addr, facts)
-    {
-        // A master that was cut off lists its replicas long after they have left it.
+    } else if see.has_later_writes(addr) {
         Defect::LeaveAlone(format!(
-            "{addr} follows {of}, and has writes that {master} never had: keep them with a forced failover to it, or point it \
+            "{addr} follows {of}, and may have writes that {master} never had: keep them with a forced failover to it, or point it \
              at {master} to drop them"
         ))
     } else {
@@ -228,13 +225,6 @@ fn follows_member(see: &See<'_>, addr: &Addr, of: &Addr, facts: &Facts) -> Defec
             "{addr} follows {of}, which is not the master{any_more}, instead of {master}"
         ))
     }
-}
-
-/// Whether a replica has data of a history that no recorded master has written.
-fn has_unknown_writes(see: &See<'_>, addr: &Addr, facts: &Facts) -> bool {
-    facts.replication_id.is_some()
-        && !see.has_no_own_writes(facts)
-        && see.watches.keys_now(addr) != Some(0)
 }
 
 /// Whether a replica has had no link for so long that its configured master address is not expected to work.

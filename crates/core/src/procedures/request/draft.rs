@@ -71,7 +71,7 @@ pub(super) fn draft_switchover(
         }
         false => format!("{target} becomes the master, and {old} refuses writes until it follows"),
     });
-    plan.extend(rest_of_plan(see, target, true));
+    plan.extend(rest_of_plan(see, target, false));
     let reason = format!("a switchover to {target} was asked for{}", by(change));
     let answer = Replacement {
         bytes_possibly_lost: is_lossless.then_some(0),
@@ -222,7 +222,7 @@ pub(super) fn draft_failover(
             "{target} is promoted; how many of the last writes to {old} it lacks is unknown"
         ),
     }];
-    plan.extend(rest_of_plan(see, target, is_healthy));
+    plan.extend(rest_of_plan(see, target, force));
     let reason = format!("a failover to {target} was asked for{}; {state}", by(change));
     let answer =
         Replacement { bytes_possibly_lost: lost, plan, warnings, ..dry_run(see, target, reason) };
@@ -331,17 +331,18 @@ fn behind(see: &See<'_>, addr: &Addr) -> Option<u64> {
         .then(|| master.offset.saturating_sub(replica.offset))
 }
 
-fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterator<Item = String> {
+fn rest_of_plan(see: &See<'_>, target: &Addr, is_forced: bool) -> impl Iterator<Item = String> {
     let old = &see.record.master;
+    let old_follows = see.watches.current_master(old).is_some();
     let (mut others, mut later) = (Vec::new(), Vec::new());
     for (addr, watch) in see.others().filter(|(addr, _)| *addr != target) {
         if watch.away() {
             later.push(format!("{addr} does not answer, and follows {target} when it is back"));
-        } else if see.record.is_attached(addr) && see.is_ours(addr) || joins(see, addr, target) {
+        } else if will_follow(see, addr, target, is_forced) {
             others.push(addr);
         } else {
             let stays = if watch.takes_writes() { ", and stays a second master" } else { "" };
-            later.push(format!("{addr} may not belong to the group: it is left alone{stays}"));
+            later.push(format!("{addr} may have other data: it is left alone{stays}"));
         }
     }
     let are = if others.len() == 1 { "is" } else { "are" };
@@ -354,18 +355,27 @@ fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterato
     }])
 }
 
-/// Whether an instance becomes a member when an operator forces a failover to `target`: it is the master of a new group or follows
-/// that, or it has the data of `target`. The end of a chain does not.
-pub(super) fn joins(see: &See<'_>, addr: &Addr, target: &Addr) -> bool {
+/// Whether a forced failover to `target` makes an instance a member: it has the data of `target` and is its master or follows the
+/// same one; or it is the master of a new group, or follows that.
+pub(super) fn joins_by_force(see: &See<'_>, addr: &Addr, target: &Addr) -> bool {
     let (record, facts) = (&see.record, see.facts_of(addr));
     let has_its_data = facts.zip(see.facts_of(target)).is_some_and(|(facts, chosen)| {
         let has_same_history =
             facts.replication_id.is_some() && facts.replication_id == chosen.replication_id;
-        let is_beside = facts.is_master() || facts.follows() == chosen.follows();
-        has_same_history && is_beside || record.followed_by(facts) == Some(target)
+        let is_replicated = chosen.link_up() || chosen.offset >= facts.offset;
+        has_same_history
+            && (facts.is_master() && is_replicated || facts.follows() == chosen.follows())
     });
     let is_old = *addr == record.master || facts.is_some_and(|facts| record.follows_master(facts));
     has_its_data || is_old && !record.confirmed
+}
+
+/// Whether an instance follows `target` after a change of master, or is left alone.
+fn will_follow(see: &See<'_>, addr: &Addr, target: &Addr, is_forced: bool) -> bool {
+    let followed = see.facts_of(addr).and_then(|facts| see.record.followed_by(facts));
+    followed == Some(target)
+        || see.record.is_attached(addr) && see.is_ours(addr) && !see.has_later_writes(addr)
+        || is_forced && joins_by_force(see, addr, target)
 }
 
 /// Who asked, to be appended to a sentence.
