@@ -104,7 +104,8 @@ fn the_plan_for_a_master_that_has_never_answered_says_what_is_lost_and_left() {
     for words in [
         "127.0.0.1:3 ranks first; writes that 127.0.0.1:2 lacks are lost",
         "127.0.0.1:3 is told to follow",
-        "127.0.0.1:4 may have other data: it is left alone, and stays a second master",
+        "127.0.0.1:4 may have other data: it is left alone",
+        "127.0.0.1:4 stays a second master",
     ] {
         assert!(answer.contains(words), "{words}: {answer}");
     }

@@ -285,7 +285,7 @@ impl Failover {
             entry.status = Status::Halted { reason, at: see.now };
         } else {
             let wait = self.hold.wait_after_failure(changed, see);
-            if !is_master_back(see) {
+            if see.record.confirmed && !is_master_back(see) {
                 history.add_reason(&format!("next attempt in {} s", wait.as_secs_f64()));
             }
             let next = see.now + wait;

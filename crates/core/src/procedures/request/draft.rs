@@ -203,6 +203,13 @@ pub(super) fn draft_failover(
     if is_healthy && see.facts_of(target).is_some_and(|it| !it.is_master() && !it.link_up()) {
         warnings.push(format!("{target} has no link to {old}, and gets no new writes"));
     }
+    for (addr, watch) in see.others().filter(|(addr, _)| *addr != target) {
+        if watch.takes_writes() && !will_follow(see, addr, target, force) {
+            warnings.push(format!(
+                "{addr} stays a second master: point it at {target} if its data can go, or forget it"
+            ));
+        }
+    }
     warnings.extend(see.describe_empty_successor(target));
     let against =
         see.facts_of(target).into_iter().flat_map(|facts| drawbacks(&contest, target, facts));
@@ -341,8 +348,7 @@ fn rest_of_plan(see: &See<'_>, target: &Addr, is_forced: bool) -> impl Iterator<
         } else if will_follow(see, addr, target, is_forced) {
             others.push(addr);
         } else {
-            let stays = if watch.takes_writes() { ", and stays a second master" } else { "" };
-            later.push(format!("{addr} may have other data: it is left alone{stays}"));
+            later.push(format!("{addr} may have other data: it is left alone"));
         }
     }
     let are = if others.len() == 1 { "is" } else { "are" };
