@@ -32,7 +32,7 @@ impl Group {
             flavor: see.record.flavor,
             epoch: see.record.epoch,
             master: see.record.master.clone(),
-            successor: successor(see).filter(|_| see.record.confirmed),
+            successor: see.record.confirmed.then(|| successor(see)).flatten(),
             severity: severity(see, status),
             status,
             status_reason,

@@ -234,7 +234,7 @@ impl Knowledge {
 
 impl GroupEntry {
     pub(super) fn has_been_master(&self, addr: &Addr) -> bool {
-        *addr == self.master || self.instances.get(addr).is_some_and(|known| known.was_master)
+        *addr == self.master || self.was_master(addr)
     }
 
     /// The former address of the master's name, while the leader checks whether the master still runs there.

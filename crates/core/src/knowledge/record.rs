@@ -232,6 +232,11 @@ impl GroupEntry {
             || self.instances.get(addr).is_some_and(|known| known.abandoned.is_some())
     }
 
+    /// Whether an instance was the recorded master, and has been replaced.
+    pub(crate) fn was_master(&self, addr: &Addr) -> bool {
+        self.instances.get(addr).is_some_and(|known| known.was_master)
+    }
+
     /// Makes an instance the master, and a member of the group without reservation.
     pub(crate) fn make_master(&mut self, addr: &Addr) {
         self.succeed(addr);

@@ -238,15 +238,24 @@ impl See<'_> {
         })
     }
 
+    /// Whether a change of master may point an instance at the new one. One that was never seen attached may be the master of
+    /// another group, and so may one that was given the address of another server.
+    pub(crate) fn has_only_group_data(&self, addr: &Addr) -> bool {
+        self.record.is_attached(addr)
+            && self.is_ours(addr)
+            && !self.has_later_writes(addr)
+            && self.members.stood_in_for(addr).is_none()
+    }
+
     /// Whether a replica has received writes from a member that was made a master without this node noticing. Both may be
     /// members only because a master that was cut off still listed them.
     pub(crate) fn has_later_writes(&self, addr: &Addr) -> bool {
         let Some(facts) = self.watches.facts(addr) else { return false };
         let Some(of) = self.record.followed_by(facts) else { return false };
-        let was_master = self.record.instances.get(of).is_some_and(|known| known.was_master);
+        let is_expected = self.record.was_master(of) || self.record.may_have_promoted(of);
         // A replica that starts from an append-only file reports a random history.
         let has_received = facts.was_linked() || self.record.shares_history(facts);
-        !(was_master || self.record.may_have_promoted(of) || self.members.followed(addr).is_some())
+        !(is_expected || self.members.followed(addr).is_some())
             && facts.replication_id.is_some()
             && has_received
             && !self.has_only_known_writes(facts)

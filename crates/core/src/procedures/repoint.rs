@@ -391,13 +391,8 @@ fn can_follow(see: &See<'_>, addr: &Addr) -> bool {
         && !matches!(watch.how(), How::Loading | How::Busy | How::Auth)
         // A full copy is a repair of its own: one after the other, and longer than a failover.
         && see.copy_state(addr).is_none()
-        // An instance that was never seen attached may be the master of another group, and so may one that was given the
-        // address of another server.
-        && see.record.is_attached(addr)
-        && see.is_ours(addr)
-        && !see.has_later_writes(addr)
+        && see.has_only_group_data(addr)
         && !see.is_the_master_itself(addr)
-        && see.members.stood_in_for(addr).is_none()
         && see.record.address_for(addr, &see.record.master).is_some()
 }
 

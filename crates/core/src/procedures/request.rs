@@ -14,8 +14,10 @@ use crate::time::Time;
 use crate::watch::Watch;
 
 mod draft;
+mod followers;
 
-use draft::{ChangeDraft, draft_failover, draft_switchover, joins_by_force};
+use draft::{ChangeDraft, draft_failover, draft_switchover};
+use followers::joins_by_force;
 
 /// How long the answer waits for slow replicas, plus the timeout of a switchover. A forwarded request times out 2 s later.
 const REPLICAS_AWAITED: Duration = Duration::from_secs(16);

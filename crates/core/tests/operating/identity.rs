@@ -376,3 +376,19 @@ fn a_switchover_is_refused_if_the_master_cannot_be_told_where_its_successor_is()
     let is_refused = matches!(&answer, Answer::Refused { message, .. } if message.contains("a different server"));
     assert!(is_refused, "{answer:?}");
 }
+
+#[test]
+fn the_plan_names_a_replica_that_has_no_address_for_the_new_master() {
+    let far: Addr = "far:3".parse().expect("an address");
+    let mut desk = Desk::new();
+    desk.names.insert(far.clone(), 3);
+    desk.commit(|entry| {
+        let mut known = entry.instances.remove(&addr(3)).expect("a replica");
+        known.aliases.insert(addr(3));
+        entry.instances.insert(far, known);
+    });
+    desk.pass(3_000);
+    let plan = format!("{:?}", desk.fail_over(Some(2), true));
+    assert!(plan.contains("far:3 is on another host, where 127.0.0.1:2 is a different"), "{plan}");
+    assert_eq!((desk.master(), desk.server(3).follows), (2, Some(1)));
+}

@@ -121,3 +121,26 @@ fn a_forced_failover_warns_of_a_server_without_a_common_history() {
     assert!(answer.contains("127.0.0.1:2 may be a different server"), "{answer}");
     assert!(!answer.contains("use switchover"), "it would be refused: {answer}");
 }
+
+#[test]
+fn the_plan_says_that_a_master_which_stood_in_stays() {
+    for is_followed in [false, true] {
+        let mut desk = Desk::new();
+        desk.pause(None);
+        desk.kill(1);
+        desk.promote_by_hand(2);
+        (desk.server(2).second_offset, desk.server(2).offset) = (Some(100), 150);
+        if is_followed {
+            *desk.server(3) = Server { follows: Some(2), ..desk.servers[&2].clone() };
+        }
+        desk.pass(3000);
+        desk.start(1);
+        desk.resume();
+        let answer = format!("{:?}", desk.fail_over(Some(3), true));
+        desk.pass(60_000);
+        assert_eq!((desk.master(), desk.server(2).follows), (3, None), "{answer}");
+        for words in ["2 may have other data: it is left alone", "2 stays a second master"] {
+            assert!(answer.contains(words), "{words}: {answer}");
+        }
+    }
+}

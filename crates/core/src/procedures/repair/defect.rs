@@ -197,7 +197,7 @@ fn follows_member(see: &See<'_>, addr: &Addr, of: &Addr) -> Defect {
     let above = |addr: &&Addr| see.record.followed_by(up(addr)?);
     let is_in_ring =
         std::iter::successors(above(&addr), above).take(see.watches.len()).any(|at| at == addr);
-    let was_master = see.record.instances.get(of).is_some_and(|known| known.was_master);
+    let was_master = see.record.was_master(of);
     let by_hand = see.members.followed(addr).is_some();
     let is_new = !see.record.is_attached(addr);
     let is_new_chain = above(&of) == Some(master) && is_new && !was_master;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::RequestedChange;
+use super::followers::{plan_for_others, why_left_alone};
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode, Replacement};
 use crate::knowledge::See;
@@ -11,7 +12,7 @@ use crate::knowledge::elect::{
     Drawback, Election, drawbacks, elect, elect_successor, judge, less_memory,
 };
 use crate::record::RankedCandidate;
-use crate::sentence::{list, size};
+use crate::sentence::size;
 use crate::time::Time;
 
 /// What would be done.
@@ -71,7 +72,7 @@ pub(super) fn draft_switchover(
         }
         false => format!("{target} becomes the master, and {old} refuses writes until it follows"),
     });
-    plan.extend(rest_of_plan(see, target, false));
+    plan.extend(plan_for_others(see, target, false));
     let reason = format!("a switchover to {target} was asked for{}", by(change));
     let answer = Replacement {
         bytes_possibly_lost: is_lossless.then_some(0),
@@ -204,7 +205,7 @@ pub(super) fn draft_failover(
         warnings.push(format!("{target} has no link to {old}, and gets no new writes"));
     }
     for (addr, watch) in see.others().filter(|(addr, _)| *addr != target) {
-        if watch.takes_writes() && !will_follow(see, addr, target, force) {
+        if watch.takes_writes() && why_left_alone(see, addr, target, force).is_some() {
             warnings.push(format!(
                 "{addr} stays a second master: point it at {target} if its data can go, or forget it"
             ));
@@ -229,7 +230,7 @@ pub(super) fn draft_failover(
             "{target} is promoted; how many of the last writes to {old} it lacks is unknown"
         ),
     }];
-    plan.extend(rest_of_plan(see, target, force));
+    plan.extend(plan_for_others(see, target, force));
     let reason = format!("a failover to {target} was asked for{}; {state}", by(change));
     let answer =
         Replacement { bytes_possibly_lost: lost, plan, warnings, ..dry_run(see, target, reason) };
@@ -336,52 +337,6 @@ fn behind(see: &See<'_>, addr: &Addr) -> Option<u64> {
     let (master, replica) = (see.master_facts()?, see.facts_of(addr)?);
     (master.replication_id == replica.replication_id)
         .then(|| master.offset.saturating_sub(replica.offset))
-}
-
-fn rest_of_plan(see: &See<'_>, target: &Addr, is_forced: bool) -> impl Iterator<Item = String> {
-    let old = &see.record.master;
-    let old_follows = see.watches.current_master(old).is_some();
-    let (mut others, mut later) = (Vec::new(), Vec::new());
-    for (addr, watch) in see.others().filter(|(addr, _)| *addr != target) {
-        if watch.away() {
-            later.push(format!("{addr} does not answer, and follows {target} when it is back"));
-        } else if will_follow(see, addr, target, is_forced) {
-            others.push(addr);
-        } else {
-            later.push(format!("{addr} may have other data: it is left alone"));
-        }
-    }
-    let are = if others.len() == 1 { "is" } else { "are" };
-    let others = list(others, ", ").map(|all| format!("{all} {are} told to follow {target}"));
-    others.into_iter().chain(later).chain([match old_follows {
-        true => format!(
-            "{old} follows {target}, and its clients are disconnected, so that they look for the new master"
-        ),
-        false => format!("{old} is made a replica of {target} when it is back"),
-    }])
-}
-
-/// Whether a forced failover to `target` makes an instance a member: it has the data of `target` and is its master or follows the
-/// same one; or it is the master of a new group, or follows that.
-pub(super) fn joins_by_force(see: &See<'_>, addr: &Addr, target: &Addr) -> bool {
-    let (record, facts) = (&see.record, see.facts_of(addr));
-    let has_its_data = facts.zip(see.facts_of(target)).is_some_and(|(facts, chosen)| {
-        let has_same_history =
-            facts.replication_id.is_some() && facts.replication_id == chosen.replication_id;
-        let is_replicated = chosen.link_up() || chosen.offset >= facts.offset;
-        has_same_history
-            && (facts.is_master() && is_replicated || facts.follows() == chosen.follows())
-    });
-    let is_old = *addr == record.master || facts.is_some_and(|facts| record.follows_master(facts));
-    has_its_data || is_old && !record.confirmed
-}
-
-/// Whether an instance follows `target` after a change of master, or is left alone.
-fn will_follow(see: &See<'_>, addr: &Addr, target: &Addr, is_forced: bool) -> bool {
-    let followed = see.facts_of(addr).and_then(|facts| see.record.followed_by(facts));
-    followed == Some(target)
-        || see.record.is_attached(addr) && see.is_ours(addr) && !see.has_later_writes(addr)
-        || is_forced && joins_by_force(see, addr, target)
 }
 
 /// Who asked, to be appended to a sentence.
