@@ -56,3 +56,22 @@ fn the_gap_includes_the_time_before_the_next_leader_learned_of_the_decision() {
     confirm_promotion(&mut next);
     assert_took(&next, 1_500.0..1_600.0);
 }
+
+#[test]
+fn a_requested_failover_is_timed_from_the_request_and_its_gap_from_the_death() {
+    let mut desk = Desk::new();
+    desk.kill_master();
+    // No other node confirms the death.
+    desk.pass(30_000);
+    let request =
+        Request::Failover { group: group(), to: None, force: true, dry_run: false, by: None };
+    desk.handle(Event::Request { id: 2, request });
+    desk.pass(5);
+    confirm_promotion(&mut desk);
+    let gap = desk.view().history[0].write_gap_ms.expect("it has a new master");
+    assert!((30_000.0..30_100.0).contains(&gap), "{gap}");
+    let log: Vec<&str> = desk.notices.iter().map(|notice| notice.sentence.as_str()).collect();
+    let took = log.iter().find_map(|line| line.split_once(" ms after the request"));
+    let ms = took.and_then(|(before, _)| before.rsplit(' ').next()?.parse::<f64>().ok());
+    assert!(ms.is_some_and(|ms| ms <= 5.0), "{log:#?}");
+}
