@@ -3,7 +3,7 @@
 use failover_core::addr::Addr;
 use failover_core::policy::{AcrossLocations, InstancePolicy};
 use failover_core::record::Rule;
-use failover_core::view::InstanceView;
+use failover_core::view::{InstanceView, State};
 
 use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, cli, common_host, listed};
@@ -127,11 +127,21 @@ pub(super) fn none_eligible(case: &Case<'_>) -> Vec<Finding> {
             format!("{} {why}", replica.addr)
         };
         let whys: Vec<String> = replicas.iter().map(why).collect();
-        (
-            Code::NoCandidate,
-            format!("if the master died now, no server could take over: {}", listed(&whys)),
-            "bring at least one of them back in sync with the master".to_owned(),
-        )
+        let is_down = |it: &InstanceView| case.is_master(&it.addr) && it.state == State::Down;
+        let (message, fix) = match case.group.instances.iter().any(is_down) {
+            true => (
+                "the master is down, and no server can take over",
+                format!(
+                    "start the master again, or choose an instance and run {}",
+                    case.command("failover", &["--force", "--to", "ADDR"])
+                ),
+            ),
+            false => (
+                "if the master died now, no server could take over",
+                "bring at least one of them back in sync with the master".to_owned(),
+            ),
+        };
+        (Code::NoCandidate, format!("{message}: {}", listed(&whys)), fix)
     };
     vec![Finding::new(FindingSeverity::Error, code, None, message, fix)]
 }

@@ -270,6 +270,10 @@ fn a_replica_that_cannot_take_over_is_reported_unless_that_is_intended() {
     ward.group.instances[2].not_eligible_because = Some("is loading".to_owned());
     let found = ward.assert_only(Code::NoCandidate, FindingSeverity::Error, None);
     assert!(found.message.contains("10.0.0.3:1 is loading"), "{}", found.message);
+    ward.group.instances[0].state = State::Down;
+    let found = ward.assert_only(Code::NoCandidate, FindingSeverity::Error, None);
+    assert!(found.message.starts_with("the master is down, and"), "{}", found.message);
+    assert!(found.fix.ends_with("--force --to ADDR"), "{}", found.fix);
 
     let mut ward = TestGroup::healthy();
     ward.policy.across_locations = AcrossLocations::Deny;
