@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use super::Watch;
 use crate::addr::Addr;
+use crate::formats::time_to_end_copy;
 use crate::instance::{Facts, Link, ReplicationId, Role};
 use crate::time::Time;
+use crate::view::How;
 
 /// A full copy that an instance took from the master that it went on following.
 #[derive(Clone, Debug)]
@@ -49,6 +51,8 @@ pub(super) struct Past {
     was_master_at: Option<Time>,
     /// Since when it has been failing or without a link. An answer with a link, or as a master, ends that.
     unlinked_since: Option<Time>,
+    /// It was seen to receive a full copy, and has had no link since.
+    has_unfinished_copy: bool,
     /// When the first answer with the present offset arrived.
     offset_known_at: Time,
     /// An offset that the instance has reached since its last reading, as a replica shows.
@@ -63,7 +67,7 @@ impl Past {
     /// The process that reported `last` and `keys` has ended, and the next one reports `first`.
     pub(super) fn ended(&mut self, last: Option<&Facts>, keys: Option<u64>, first: &Facts) {
         self.began_as_master = first.is_master();
-        self.was_master_at = None;
+        (self.was_master_at, self.has_unfinished_copy) = (None, false);
         self.previous_position = last.map(|facts| {
             Box::new(Position {
                 history: facts.replication_id.clone(),
@@ -85,9 +89,10 @@ impl Past {
             self.was_master_at = Some(facts.asked_at);
         }
         match facts.is_master() || facts.link_up() {
-            true => self.unlinked_since = None,
+            true => (self.unlinked_since, self.has_unfinished_copy) = (None, false),
             false => self.note_unlinked(facts.asked_at),
         }
+        self.has_unfinished_copy |= facts.is_syncing();
     }
 
     /// The instance failed, or reported no link.
@@ -130,6 +135,14 @@ impl Watch {
     /// Since when it has been failing or without a link.
     pub(crate) fn unlinked_since(&self) -> Option<Time> {
         self.past.unlinked_since
+    }
+
+    /// Whether its silence may only mean that it is giving up a stalled copy, in order to change its role.
+    pub(crate) fn may_be_ending_copy(&self, now: Time) -> bool {
+        let is_in_time = |(at, block)| now.since(at) < block;
+        self.past.has_unfinished_copy
+            && self.how != How::Refusing
+            && self.last_reply.zip(self.facts().and_then(time_to_end_copy)).is_some_and(is_in_time)
     }
 
     /// Whether the instance already had its current role when it came back.

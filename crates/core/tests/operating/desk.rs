@@ -30,6 +30,8 @@ pub(crate) enum Mood {
     Loads,
     /// It has reached `maxclients`, and answers only with that error.
     IsFull,
+    /// Its own `FAILOVER` command has paused its writes, and it refuses to change its role.
+    RefusesWrites,
     Refuses,
     Silent,
 }
@@ -72,6 +74,8 @@ pub(crate) struct Server {
     pub(crate) replaced_when_told: bool,
     /// How many bytes clients write to it right before it gets a command.
     pub(crate) written_when_told: u64,
+    /// It executes a promotion, but is silent from then on, until the test changes its mood.
+    pub(crate) blocks_when_promoted: bool,
 }
 
 /// A single node that is the leader, with a group of three servers.
@@ -92,6 +96,8 @@ pub(crate) struct Desk {
     /// If set, the hooks are slow: it collects the ids of the failovers that they were asked about.
     pub(crate) unvetted: Option<Vec<u64>>,
     pub(crate) promotions: u32,
+    /// The flavor and version of all servers.
+    pub(crate) release: (Flavor, &'static str),
     /// Whether the broker commits proposals.
     pub(crate) committing: bool,
     /// Whether servers report their key count in every answer, and not only on a new connection.
@@ -152,6 +158,7 @@ impl Desk {
             fails_copy_late: None,
             replaced_when_told: false,
             written_when_told: 0,
+            blocks_when_promoted: false,
         };
         let mut desk = Self {
             me: "me",
@@ -171,6 +178,7 @@ impl Desk {
             hooks_answer: true,
             unvetted: None,
             promotions: 0,
+            release: (Flavor::Redis, "7.0.15"),
             committing: true,
             counting_always: true,
             unanswered: BTreeMap::new(),
@@ -246,8 +254,8 @@ impl Desk {
         let server = &self.servers[&port];
         Facts {
             asked_at: self.now,
-            flavor: Flavor::Redis,
-            version: "7.0.15".into(),
+            flavor: self.release.0,
+            version: self.release.1.into(),
             run_id: Some(format!("{port}-{}", server.life).into()),
             role,
             replication_id: Some(ReplicationId(server.history.clone().into()))
@@ -270,11 +278,19 @@ impl Desk {
 
     pub(crate) fn probe(&mut self, port: u16) -> Option<Probed> {
         match self.servers.get(&port).map(|server| server.mood) {
-            Some(mood @ (Mood::Serves | Mood::Loads)) => Some(Probed::Replied {
-                health: if mood == Mood::Loads { Health::Loading } else { Health::Fine },
-                facts: Some(Box::new(self.facts(port))),
-                socket: None,
-            }),
+            Some(mood @ (Mood::Serves | Mood::Loads | Mood::RefusesWrites)) => {
+                Some(Probed::Replied {
+                    health: match mood {
+                        Mood::Loads => Health::Loading,
+                        Mood::RefusesWrites => {
+                            Health::Misconfigured("writes are paused".to_owned())
+                        }
+                        Mood::Serves | Mood::IsFull | Mood::Refuses | Mood::Silent => Health::Fine,
+                    },
+                    facts: Some(Box::new(self.facts(port))),
+                    socket: None,
+                })
+            }
             Some(Mood::IsFull) => {
                 let health = Health::Busy("max number of clients reached".to_owned());
                 Some(Probed::Replied { health, facts: None, socket: None })
@@ -305,6 +321,11 @@ impl Desk {
                     (server.counts, server.keys) = (false, keys);
                 }
                 self.promote_by_hand(port);
+                if self.servers[&port].blocks_when_promoted {
+                    self.hang(port);
+                    self.now = self.now + Duration::from_millis(1);
+                    return CommandResult::Unknown("no reply came".to_owned());
+                }
             }
             Command::Follow { master, .. } | Command::Demote { master, .. } => {
                 self.server(port).follows = Some(self.led_to(master));

@@ -210,3 +210,54 @@ fn a_replica_that_has_deleted_its_data_for_a_running_copy_does_not_replace_an_em
         assert_eq!(promoted(&desk), expected);
     }
 }
+
+/// The master is lost while both replicas receive a copy. Replica 2 has more data, and blocks when it is promoted.
+fn blocked_after_copy(release: (Flavor, &'static str), was_copying: bool) -> Desk {
+    let mut desk = Desk::new();
+    desk.release = release;
+    (desk.server(2).blocks_when_promoted, desk.server(3).offset) = (true, 90);
+    for is_copying in [was_copying, false] {
+        for port in [2, 3] {
+            (desk.server(port).broken, desk.server(port).is_copying) = (true, is_copying);
+        }
+        desk.pass(2000);
+    }
+    desk.kill(1);
+    desk
+}
+
+const VALKEY_9: (Flavor, &str) = (Flavor::Valkey, "9.1.0");
+
+#[test]
+fn a_candidate_that_has_to_end_its_stalled_copy_is_awaited() {
+    let mut desk = blocked_after_copy(VALKEY_9, true);
+    desk.pass(8000);
+    desk.start(2);
+    assert_eq!((desk.master(), promoted(&desk).contains(&3)), (2, false));
+}
+
+#[test]
+fn that_wait_has_a_limit_and_is_for_no_other_candidate() {
+    for (release, was_copying, ms) in
+        [(VALKEY_9, true, 13_000), (VALKEY_9, false, 2000), ((Flavor::Valkey, "8.0.1"), true, 2000)]
+    {
+        let mut desk = blocked_after_copy(release, was_copying);
+        desk.pass(ms);
+        assert_eq!(desk.master(), 3, "{release:?} {was_copying}");
+    }
+}
+
+#[test]
+fn that_wait_ends_when_the_candidate_dies_or_the_master_is_back() {
+    let mut desk = blocked_after_copy(VALKEY_9, true);
+    desk.pass(2000);
+    desk.kill(2);
+    desk.pass(2000);
+    assert_eq!(desk.master(), 3);
+
+    let mut desk = blocked_after_copy(VALKEY_9, true);
+    desk.pass(2000);
+    desk.start(1);
+    desk.start(2);
+    assert_eq!((desk.master(), desk.server(2).follows), (1, Some(1)));
+}

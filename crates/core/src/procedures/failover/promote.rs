@@ -85,7 +85,7 @@ impl Failover {
             }
             _ if see.now < sent.deadline(&see.policy, plan) => {}
             // Only the wait begins again, and the command in flight is still awaited.
-            _ if is_only_candidate(see, saga) => self.change_sent(|since, _| *since = see.now),
+            _ if is_worth_waiting(see, saga) => self.change_sent(|since, _| *since = see.now),
             _ => {
                 self.abandon(
                     plan,
@@ -118,7 +118,7 @@ impl Failover {
                 return true;
             }
             None if see.now < since + see.policy.promote_timeout => {}
-            None if is_only_candidate(see, saga) => self.read_candidate_again(plan),
+            None if is_worth_waiting(see, saga) => self.read_candidate_again(plan),
             None => {
                 let ms = see.policy.promote_timeout.as_millis();
                 let why = format!(
@@ -337,15 +337,15 @@ fn is_in_flight(orders: &Orders) -> bool {
     orders.commands.is_pending(|owner| owner == Owner::Failover)
 }
 
-/// Whether it would be useless to give up a slow candidate: it is up, and there is no other one. A failover that ends without
-/// a master needs a person, and costs more than the wait.
-fn is_only_candidate(see: &See<'_>, saga: &Saga) -> bool {
+/// Whether a slow candidate is kept: it is up and there is no other one, or its delay is expected and the next one would have it
+/// too. A failover that ends without a master needs a person, and costs more than the wait.
+fn is_worth_waiting(see: &See<'_>, saga: &Saga) -> bool {
     let rest =
         Contest { tried: &saga.attempts, left_out: &[&saga.target], ..see.contest_since_trouble() };
-    needs_successor(see)
-        && see.is_up(&saga.target)
-        && elect(&rest).chosen.is_none()
-        && see.has_time_left()
+    let is_only_one = || see.is_up(&saga.target) && elect(&rest).chosen.is_none();
+    let is_expected =
+        see.watches.get(&saga.target).is_some_and(|it| it.may_be_ending_copy(see.now));
+    needs_successor(see) && see.has_time_left() && (is_expected || is_only_one())
 }
 
 /// Whether the recorded master still has to be replaced. If it is back with its data, a promotion would discard its new writes.
