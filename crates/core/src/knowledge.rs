@@ -160,7 +160,7 @@ impl Knowledge {
 
     /// Forgets what applied only to the entry before the present one.
     pub(crate) fn note_entry(&mut self, now: Time, before: &GroupEntry) {
-        self.members.note_entry(before, &self.record);
+        self.members.note_entry(now, before, &self.record);
         if self.record.status == Status::Active && before.status != Status::Active {
             self.reign.note_resumed(now);
         }

@@ -11,7 +11,7 @@ use super::watches::Watches;
 use crate::addr::Addr;
 use crate::instance::{Facts, ReplicationId};
 use crate::owners::Owners;
-use crate::record::GroupEntry;
+use crate::record::{FullCopy, GroupEntry};
 use crate::time::Time;
 use crate::watch::Watch;
 
@@ -31,6 +31,8 @@ struct Member {
     interim: Option<Interim>,
     /// It accepted writes as a second master and has not loaded a full copy since, and servers of its kind do not detect that.
     has_diverged: bool,
+    /// The last time at which the record said that it needs a full copy which has not begun.
+    owed_copy_at: Option<Time>,
     /// The master has listed it ever since it was down or refused a connection, so the list may show a link that has ended.
     has_stale_listing: bool,
     /// The key count of the last process at this address that belonged to the group and has ended. Other processes do not
@@ -67,13 +69,16 @@ impl Members {
     }
 
     /// Follows a change of the record.
-    pub(super) fn note_entry(&mut self, before: &GroupEntry, entry: &GroupEntry) {
+    pub(super) fn note_entry(&mut self, now: Time, before: &GroupEntry, entry: &GroupEntry) {
         self.0.retain(|addr, _| entry.instances.contains_key(addr));
         // This is how an operator keeps the writes of an interim master, and it can fail.
         let is_forced = entry.saga.as_ref().is_some_and(|saga| saga.forced);
         for (addr, known) in &entry.instances {
             let member = self.0.entry(addr.clone()).or_default();
             member.has_diverged &= !awaits_full_copy(known.copy);
+            if before.instances.get(addr).is_some_and(|known| known.copy == Some(FullCopy::Owed)) {
+                member.owed_copy_at = Some(now);
+            }
             // A follower can see a promotion before it hears of the decision.
             let is_explained = entry.may_have_promoted(addr) && !before.may_have_promoted(addr);
             member.interim.take_if(|_| *addr == entry.master || is_explained && !is_forced);
@@ -150,6 +155,11 @@ impl Members {
     /// The master that was down when this instance was made a master by hand.
     pub(crate) fn stood_in_for(&self, addr: &Addr) -> Option<&Addr> {
         Some(&self.0.get(addr)?.interim.as_ref()?.of)
+    }
+
+    /// Whether an instance was still waiting for a full copy at this time, so that the copy is of later data.
+    pub(crate) fn owed_copy_since(&self, addr: &Addr, since: Time) -> bool {
+        self.0.get(addr).is_some_and(|member| member.owed_copy_at >= Some(since))
     }
 
     /// The writes that an instance accepts as a second master.

@@ -15,17 +15,26 @@ pub(super) struct Mark {
     text: Option<Arc<str>>,
     /// When it was read first.
     since: Time,
+    /// The last mark that was read, also if later answers had none.
+    last: Option<Arc<str>>,
     replaced_at: Option<Time>,
 }
 
 impl Mark {
+    /// Whether this answer has a mark that the earlier ones did not have, so that it may be from another process.
+    pub(super) fn is_new_in(&self, facts: &Facts) -> bool {
+        !facts.has_run_id() && facts.run_id.is_some() && facts.run_id != self.last
+    }
+
     /// Takes the mark out of the answer to a probe. Returns whether it has changed.
     pub(super) fn take_from(&mut self, now: Time, facts: &mut Facts) -> bool {
         let text = if facts.has_run_id() { None } else { facts.run_id.take() };
         if text == self.text {
             return false;
         }
-        if text.is_some() && self.text.is_some() {
+        if let Some(new) = &text
+            && self.last.replace(Arc::clone(new)).is_some_and(|last| last != *new)
+        {
             self.replaced_at = Some(facts.asked_at);
         }
         (self.text, self.since) = (text, now);

@@ -485,3 +485,41 @@ fn what_a_replica_has_loaded_from_another_server_counts_although_it_was_empty_be
     desk.pass(30_000);
     assert!(desk.told(3).is_empty(), "{:#?}", desk.log);
 }
+
+#[test]
+fn a_reboot_is_noticed_although_the_last_connection_had_no_mark() {
+    for first in [Some("first"), None] {
+        let mut desk = Desk::new();
+        for mark in [first, None] {
+            desk.server(1).mark = mark;
+            desk.pass(1000);
+        }
+        desk.server(1).mood = Mood::JustCutOff;
+        desk.pass(500);
+        let server = desk.server(1);
+        (server.mood, server.mark, server.offset) = (Mood::Serves, Some("second"), 3);
+        desk.pass(1000);
+        assert_eq!(desk.master(), 2, "{first:?}");
+    }
+}
+
+#[test]
+fn the_next_leader_does_not_repeat_the_copies_that_it_saw_after_a_flush() {
+    let mut desk = Desk::new();
+    desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("other") }));
+    desk.server(1).offset = 3;
+    // The other node is the first to see the flush, and gives only replica 2 its copy.
+    for copy in [Some(FullCopy::Owed), Some(FullCopy::Told), None] {
+        let mut entry = desk.entry().clone();
+        entry.instances.get_mut(&addr(2)).expect("a replica").copy = copy;
+        let (expect, entry) = (desk.fleet.record().revision(&group()), Some(entry.into()));
+        let change = Change { group: group(), expect, what: String::new(), entry, history: None };
+        desk.handle(Event::Committed { id: None, changes: vec![change] });
+        desk.server(2).offset = 3;
+        desk.pass(if copy == Some(FullCopy::Owed) { 1 } else { 3000 });
+    }
+    desk.kill(1);
+    desk.lead();
+    desk.pass(2000);
+    assert_eq!((desk.master(), desk.copy(3).is_some()), (2, true));
+}

@@ -87,7 +87,7 @@ impl CopiedAfterLoss {
                 Some(FullCopy::Owed) => false,
                 Some(FullCopy::Told) => plan.copies.told_at(addr).is_some_and(|at| at < lost_at),
                 Some(FullCopy::Parted) => true,
-                None if flushed_at.is_some() => true,
+                None if flushed_at.is_some() => !has_copied_for_earlier_leader(see, addr, lost_at),
                 None => see.watches.current(addr).is_some_and(|theirs| {
                     let follows = see.record.follows_master(theirs) && theirs.link_up();
                     follows && theirs.asked_at > lost_at && theirs.offset <= facts.offset
@@ -100,6 +100,13 @@ impl CopiedAfterLoss {
             }
         }
     }
+}
+
+/// Whether an earlier leader gave an instance its copy after a flush. That leader may have seen the flush one probe earlier than
+/// this node, and would have repeated a copy from before it.
+fn has_copied_for_earlier_leader(see: &See<'_>, addr: &Addr, flushed_at: Time) -> bool {
+    flushed_at < see.term.since()
+        && see.members.owed_copy_since(addr, flushed_at - see.policy.check_interval)
 }
 
 /// The mark of the process that took the last full copy of each instance.
