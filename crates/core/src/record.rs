@@ -63,8 +63,8 @@ pub struct GroupRecord {
 }
 
 impl GroupRecord {
-    /// Adds an entry to the history and drops the oldest entries above the limit. Replica events have their own limit, so
-    /// that a flapping replica does not evict failovers.
+    /// Adds an entry to the history and drops the oldest entries above the limit. Neither a flapping replica nor a repair that
+    /// keeps failing evicts failovers: replica events have their own limit, and an earlier attempt of a failed repair goes first.
     fn push(&mut self, history: Arc<HistoryEntry>) {
         let is_event = |entry: &HistoryEntry| entry.kind == Kind::ReplicaEvent;
         let (event, max) = match is_event(&history) {
@@ -74,11 +74,27 @@ impl GroupRecord {
         self.history.push(history);
         let count = self.history.iter().filter(|entry| is_event(entry) == event).count();
         let mut excess = count.saturating_sub(max);
+        if let Some(at) = self.first_repeated_failure().filter(|_| !event && excess > 0) {
+            self.history.remove(at);
+            excess -= 1;
+        }
         self.history.retain(|entry| {
             let goes = excess > 0 && is_event(entry) == event;
             excess -= usize::from(goes);
             !goes
         });
+    }
+
+    /// The place of the oldest failed repair of an instance whose repair has failed again later.
+    fn first_repeated_failure(&self) -> Option<usize> {
+        let is_failed_repair = |entry: &HistoryEntry| {
+            matches!(entry.kind, Kind::Repair | Kind::Demotion) && entry.outcome == Outcome::Failed
+        };
+        let failed = self.history.iter().enumerate().filter(|(_, entry)| is_failed_repair(entry));
+        let is_repeated = |(at, entry): &(usize, &Arc<HistoryEntry>)| {
+            failed.clone().any(|(later, again)| later > *at && again.old_master == entry.old_master)
+        };
+        failed.clone().find(is_repeated).map(|(at, _)| at)
     }
 }
 

@@ -298,3 +298,34 @@ fn a_replica_that_returns_during_a_failover_does_not_wait_for_a_full_copy() {
     desk.start(5);
     assert_eq!((desk.servers[&5].follows, desk.entry().saga.is_some()), (Some(2), true));
 }
+
+#[test]
+fn a_repair_that_keeps_failing_does_not_push_the_failover_out_of_the_history() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    desk.server(1).refuses_commands = true;
+    desk.start(1);
+    desk.pass(600_000);
+    let demotions = desk.of_kind(Kind::Demotion);
+    assert_eq!((desk.of_kind(Kind::Failover).len(), demotions.len()), (1, 31));
+    let last = demotions.last().and_then(|entry| entry.finished_at);
+    assert!(last >= Some(desk.now - Duration::from_secs(6)), "the newest attempt is kept");
+}
+
+#[test]
+fn a_second_master_is_demoted_as_soon_as_it_no_longer_refuses_writes() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    (desk.server(1).mood, desk.server(1).life) = (Mood::RefusesWrites, 1);
+    desk.pass(60_000);
+    desk.commands.clear();
+    // The pause after a failure has just begun.
+    for _ in 0..100 {
+        if desk.commands.is_empty() {
+            desk.pass(100);
+        }
+    }
+    desk.server(1).mood = Mood::Serves;
+    desk.pass(1100);
+    assert_eq!(desk.servers[&1].follows, Some(2));
+}

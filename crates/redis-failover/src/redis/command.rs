@@ -459,7 +459,13 @@ fn unsupported(server: &ServerInfo, what: &str) -> String {
 }
 
 fn refusal(reply: &Frame) -> Option<String> {
-    reply.refusal().map(|refusal| refusal.to_string())
+    let refusal = reply.refusal()?;
+    Some(match refusal.sentence().contains("not allowed while failing over") {
+        true => {
+            format!("{refusal}: its own FAILOVER command has not ended; send it FAILOVER ABORT")
+        }
+        false => refusal.to_string(),
+    })
 }
 
 fn warnings_of(commands: &[Vec<Bytes>], replies: &[Frame]) -> Vec<String> {

@@ -363,3 +363,26 @@ fn a_master_that_is_stuck_in_its_own_failover_command_is_reported() {
         }
     });
 }
+
+#[test]
+fn an_old_master_that_is_stuck_in_its_own_failover_command_is_demoted_once_that_is_aborted() {
+    on_each_kind(|kind| {
+        let mut group = Group::start(kind, 2);
+        let name = group.master.addr();
+        let daemon = guard(&group, &["-check_interval=100"]);
+        let (ip, port) = (group.replicas[0].ip(), group.replicas[0].port().to_string());
+        group.replicas[0].stop();
+        group.master.cmd(&["SET", "key", "value"]);
+        group.master.cmd(&["FAILOVER", "TO", &ip, &port]);
+        wait_for_diagnosis(&daemon, &name, "MasterMisconfigured");
+        group.replicas[0].kill9();
+        let to = format!(r#"{{"force":true,"to":"{}"}}"#, group.replicas[1].addr());
+        let answer = daemon.request("POST", &format!("/v1/groups/{name}/failover"), &to);
+        assert_eq!(answer.status, 200, "{}", answer.body);
+        daemon.wait_for(&name, PATIENCE, |view| {
+            view["diagnosis"]["not_acting_because"].to_string().contains("send it FAILOVER ABORT")
+        });
+        group.master.cmd(&["FAILOVER", "ABORT"]);
+        group.master.wait_for_link(&group.replicas[1]);
+    });
+}

@@ -9,6 +9,7 @@ use crate::knowledge::See;
 use crate::plan::backoff::Backoff;
 use crate::record::Kind;
 use crate::time::Time;
+use crate::view::How;
 use crate::watch::Watch;
 
 /// The repairs of each instance that failed in a row.
@@ -21,6 +22,8 @@ struct LastFailure {
     kind: Kind,
     why: String,
     backoff: Backoff,
+    /// The instance refused writes then.
+    was_misconfigured: bool,
 }
 
 impl Failures {
@@ -47,19 +50,23 @@ impl Failures {
         let longest =
             if kind == Kind::Demotion { see.policy.repair_interval } else { Duration::MAX };
         backoff.fail(see.now, &see.policy, longest);
-        self.0
-            .insert(addr.clone(), LastFailure { at: see.now, kind, why: why.to_owned(), backoff });
+        let was_misconfigured = see.watches.get(addr).is_some_and(|it| it.how() == How::Misconf);
+        let (at, why) = (see.now, why.to_owned());
+        self.0.insert(addr.clone(), LastFailure { at, kind, why, backoff, was_misconfigured });
     }
 
     pub(super) fn forget(&mut self, addr: &Addr) {
         self.0.remove(addr);
     }
 
-    /// Forgets the instances that may have restarted since: whatever made their repairs fail may be gone. What happens during
-    /// the next repair does not count, because its command can block a server or end its connection.
+    /// Forgets the instances that may have restarted since, or accept writes again: whatever made their repairs fail may be gone.
+    /// What happens during the next repair does not count, because its command can block a server or end its connection.
     pub(super) fn expire(&mut self, see: &See<'_>) {
         self.0.retain(|addr, last| {
-            let is_the_same = |watch: &Watch| watch.doubted_at() <= last.at;
+            let is_the_same = |watch: &Watch| {
+                let is_mended = last.was_misconfigured && watch.how() == How::Replied;
+                watch.doubted_at() <= last.at && !is_mended
+            };
             see.record.target() == Some(addr) || see.watches.get(addr).is_some_and(is_the_same)
         });
     }
