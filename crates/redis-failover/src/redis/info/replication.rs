@@ -359,6 +359,8 @@ fn attached_replica(value: &str) -> Option<(Addr, bool)> {
         match key {
             "ip" => host = Some(value),
             "port" => port = Some(value),
+            // The second connection of a copy does not have the address that its replica announces.
+            "type" if value == "rdb-channel" => return None,
             "state" => is_online = value == "online",
             "lag" => {
                 is_late = value.parse::<i64>().is_ok_and(|lag| !(0..=LAG_SECS_MAX).contains(&lag));
@@ -369,7 +371,7 @@ fn attached_replica(value: &str) -> Option<(Addr, bool)> {
     Some((addr(host?, port?)?, is_online && !is_late))
 }
 
-/// A replica that is being copied over two connections is listed twice.
+/// A replica is listed twice while its master still has its previous connection.
 fn distinct(replicas: impl Iterator<Item = Addr>) -> Vec<Addr> {
     let mut all: Vec<Addr> = replicas.collect();
     if all.len() > 1 {

@@ -351,7 +351,7 @@ fn replicas_that_cannot_be_read_are_skipped() {
          slave4:\r\n\
          slave5:10.0.0.2\r\n\
          slavex:ip=10.0.0.9,port=6379\r\n\
-         slave6:ip=10.0.0.3,port=6379,state=send_bulk,offset=0,lag=0,type=rdb-channel\r\n\
+         slave6:ip=10.9.9.3,port=6379,state=send_bulk,offset=0,lag=0,type=rdb-channel\r\n\
          slave7:ip=10.0.0.3,port=6379,state=bg_transfer,offset=0,lag=0,type=main-channel\r\n\
          slave8:\xff\r\n",
     );
