@@ -63,6 +63,7 @@ pub(crate) enum Code {
     BacklogTooSmall,
     BufferBelowBacklog,
     SlowPing,
+    ScriptLooksHung,
     TimeoutBelowPing,
     WritableReplica,
     StaleDataRefused,

@@ -28,6 +28,7 @@ pub(super) enum Parameter {
     ReplTimeout,
     RequirePass,
     Save,
+    ScriptTimeLimit,
     ServeStaleData,
     StopWritesOnError,
     TlsPort,
@@ -35,7 +36,7 @@ pub(super) enum Parameter {
 }
 
 impl Parameter {
-    pub(super) const ALL: [Self; 27] = [
+    pub(super) const ALL: [Self; 28] = [
         Self::AnnounceIp,
         Self::AppendOnly,
         Self::BacklogSize,
@@ -59,6 +60,7 @@ impl Parameter {
         Self::ReplTimeout,
         Self::RequirePass,
         Self::Save,
+        Self::ScriptTimeLimit,
         Self::ServeStaleData,
         Self::StopWritesOnError,
         Self::TlsPort,
@@ -90,6 +92,8 @@ impl Parameter {
             Self::ReplTimeout => "repl-timeout",
             Self::RequirePass => "requirepass",
             Self::Save => "save",
+            // Newer servers call it busy-reply-threshold, and know both names.
+            Self::ScriptTimeLimit => "lua-time-limit",
             Self::ServeStaleData => "replica-serve-stale-data",
             Self::StopWritesOnError => "stop-writes-on-bgsave-error",
             Self::TlsPort => "tls-port",

@@ -39,7 +39,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 45] = [
+const RULES: [DoctorRule; 46] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -82,6 +82,7 @@ const RULES: [DoctorRule; 45] = [
     replication::timeout,
     replication::writable,
     settings::differ,
+    settings::scripts,
     settings::versions,
     unreplicated::modules,
     unreplicated::users,

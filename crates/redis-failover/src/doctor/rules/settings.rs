@@ -1,4 +1,4 @@
-//! Differences between instances that clients would notice after a failover.
+//! Settings and versions of instances whose effect shows in a failover, or after it.
 
 use std::collections::BTreeMap;
 
@@ -113,6 +113,32 @@ fn client_visible(
         })
     };
     parameters.iter().copied().filter_map(find).collect()
+}
+
+/// A server that runs a script is silent until it begins to answer `-BUSY`. Replicas do not get scripts, so only the master shows
+/// whether the group has any.
+pub(super) fn scripts(case: &Case<'_>) -> Vec<Finding> {
+    let has = |field| case.master().and_then(|master| master.info_number(field)) > Some(0);
+    if !(has("number_of_cached_scripts") || has("number_of_functions")) {
+        return Vec::new();
+    }
+    let down_ms = u64::try_from(case.policy.max_down_time.as_millis()).unwrap_or(u64::MAX);
+    case.each(|addr, answers| {
+        let (ms, name) =
+            (answers.number(Parameter::ScriptTimeLimit)?, answers.name(Parameter::ScriptTimeLimit));
+        // 0 is no limit.
+        ((ms == 0 || ms >= down_ms) && !is_excluded(case, addr)).then(|| {
+            Finding::warning(
+                Code::ScriptLooksHung,
+                addr,
+                format!(
+                    "the group uses scripts, and {addr} has {name} {ms}: as a master it is replaced when a script runs for \
+                     {down_ms} ms (max_down_time), and the writes of that script are lost"
+                ),
+                config_set_advice(addr, &name, &(down_ms / 2).to_string()),
+            )
+        })
+    })
 }
 
 /// A replica that is older than its master may not understand what it is sent.

@@ -776,3 +776,30 @@ fn a_paused_group_with_sentinels_is_to_be_taken_over_and_not_resumed() {
         assert!(found.as_ref().is_some_and(|found| found.fix.contains(advice)), "{found:?}");
     }
 }
+
+#[test]
+fn a_script_that_would_look_like_a_hang_is_reported_if_the_group_has_scripts() {
+    let mut ward = TestGroup::healthy();
+    ward.set_for_all(Parameter::ScriptTimeLimit, "1500");
+    ward.set(1, Parameter::ScriptTimeLimit, "5000");
+    assert_eq!(ward.codes(), []);
+    ward.answers(0).info.insert("number_of_functions".to_owned(), "1".to_owned());
+    for limit in ["5000", "0"] {
+        ward.set(1, Parameter::ScriptTimeLimit, limit);
+        let found =
+            ward.assert_only(Code::ScriptLooksHung, FindingSeverity::Warning, Some("10.0.0.2:1"));
+        assert!(found.fix.contains("CONFIG SET lua-time-limit 1500"), "{}", found.fix);
+    }
+}
+
+#[test]
+fn modules_that_come_with_a_newer_server_are_not_to_be_loaded() {
+    let mut ward = TestGroup::healthy();
+    ward.answers(1).modules = Some([].into());
+    ward.answers(0).modules = Some(["lua".to_owned()].into());
+    assert_eq!(ward.codes(), []);
+    ward.answers(0).modules = Some(["vectorset".to_owned()].into());
+    let found =
+        ward.assert_only(Code::MissingModules, FindingSeverity::Warning, Some("10.0.0.2:1"));
+    assert!(found.fix.starts_with("upgrade it"), "{}", found.fix);
+}
