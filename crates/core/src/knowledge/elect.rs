@@ -127,10 +127,15 @@ impl<'a> Eligible<'a> {
         };
         let unit = if self.counts_keys { "keys" } else { self.facts.flavor.manners().unit };
         let behind = counted(behind, unit);
+        let lead = match first.priority < self.priority {
+            true => {
+                format!("has the better priority ({} against {})", first.priority, self.priority)
+            }
+            false => "is preferred".to_owned(),
+        };
         format!(
-            "{} is promoted instead of {}, which has the better priority ({} against {}) or is preferred, but is {behind} \
-             behind, so promoting it would lose data",
-            self.addr, first.addr, first.priority, self.priority
+            "{} is promoted instead of {}, which {lead}, but is {behind} behind, so promoting it would lose data",
+            self.addr, first.addr
         )
     }
 }
