@@ -15,12 +15,14 @@ COVERAGE_SEEDS ?= 400
 TEST_THREADS ?= 5
 # The commit that `make upgrade-test` upgrades from.
 UPGRADE_FROM ?= 28a776b
+# The commit whose public interface `make api-check` compares with. Raise it after each release.
+API_FROM ?= 9fb2d58e
 # The name of the image that `make image` builds, and the tool that builds it.
 IMAGE ?= redis-failover
 CONTAINERS ?= podman
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 
-.PHONY: build lint check fix test server-tests sim-tests page-test fuzz clients demo bench soak sim coverage replay doc deny clean deps deb deb-test tarball image image-test upgrade-test
+.PHONY: build lint check fix test server-tests sim-tests page-test fuzz clients demo bench soak sim coverage replay doc deny api-check clean deps deb deb-test tarball image image-test upgrade-test
 
 build:
 	$(CARGO) build --release
@@ -116,6 +118,12 @@ doc:
 # Only this target needs cargo-deny. It does not check advisories; a CI system that can fetch them should do that.
 deny:
 	$(CARGO) deny check bans licenses sources
+
+# Finds changes of the libraries that break programs. Only this target needs cargo-semver-checks, which takes too long to build
+# in CI.
+api-check:
+	$(CARGO) semver-checks -p failover-core -p failover-front -p redis-failover --default-features \
+		--baseline-rev $(API_FROM) --release-type minor
 
 # A Debian package in target/deb. `make deb-test` installs, upgrades and removes one in a clean chroot. That requires root.
 deb: build
