@@ -134,12 +134,14 @@ impl Watch {
             Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
             Probed::Replied { health, mut facts, socket } => {
                 let before = self.last_reply;
-                if let Some(facts) = facts.as_ref().filter(|it| self.mark.is_new_in(it)) {
+                let mut changed =
+                    facts.as_mut().is_some_and(|facts| self.mark.take_from(now, facts));
+                if let Some(facts) =
+                    facts.as_ref().filter(|it| self.has_new_mark_since(it.asked_at))
+                {
                     // A host that reboots closes no connection, and a new one may answer before the old one is reset.
                     self.doubted_at = self.doubted_at.max(facts.asked_at);
                 }
-                let mut changed =
-                    facts.as_mut().is_some_and(|facts| self.mark.take_from(now, facts));
                 let process = facts.as_ref().map(|facts| facts.run_id.clone());
                 let has_no_count = facts.as_ref().is_some_and(|facts| facts.keys.is_none());
                 changed |= self.replied(now, asked_at, health, facts, policy);

@@ -1,6 +1,7 @@
 //! What each instance was seen to do in this group. A `Watch` knows one server; this compares it with the record.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::copies::awaits_full_copy;
@@ -31,8 +32,8 @@ struct Member {
     interim: Option<Interim>,
     /// It accepted writes as a second master and has not loaded a full copy since, and servers of its kind do not detect that.
     has_diverged: bool,
-    /// The last time at which the record said that it needs a full copy which has not begun.
-    owed_copy_at: Option<Time>,
+    /// When this node learned that it needs its last full copy, and when of the last step of that copy.
+    last_copy: Option<Range<Time>>,
     /// The master has listed it ever since it was down or refused a connection, so the list may show a link that has ended.
     has_stale_listing: bool,
     /// The key count of the last process at this address that belonged to the group and has ended. Other processes do not
@@ -76,9 +77,7 @@ impl Members {
         for (addr, known) in &entry.instances {
             let member = self.0.entry(addr.clone()).or_default();
             member.has_diverged &= !awaits_full_copy(known.copy);
-            if before.instances.get(addr).is_some_and(|known| known.copy == Some(FullCopy::Owed)) {
-                member.owed_copy_at = Some(now);
-            }
+            member.note_copy(now, before.instances.get(addr).and_then(|it| it.copy), known.copy);
             // A follower can see a promotion before it hears of the decision.
             let is_explained = entry.may_have_promoted(addr) && !before.may_have_promoted(addr);
             member.interim.take_if(|_| *addr == entry.master || is_explained && !is_forced);
@@ -157,9 +156,9 @@ impl Members {
         Some(&self.0.get(addr)?.interim.as_ref()?.of)
     }
 
-    /// Whether an instance was still waiting for a full copy at this time, so that the copy is of later data.
-    pub(crate) fn owed_copy_since(&self, addr: &Addr, since: Time) -> bool {
-        self.0.get(addr).is_some_and(|member| member.owed_copy_at >= Some(since))
+    /// When this node learned of the first and the last step of an instance's last full copy.
+    pub(crate) fn last_copy(&self, addr: &Addr) -> Option<&Range<Time>> {
+        self.0.get(addr)?.last_copy.as_ref()
     }
 
     /// The writes that an instance accepts as a second master.
@@ -210,6 +209,15 @@ impl Members {
 }
 
 impl Member {
+    fn note_copy(&mut self, now: Time, before: Option<FullCopy>, after: Option<FullCopy>) {
+        match &mut self.last_copy {
+            _ if before == after => {}
+            last if after == Some(FullCopy::Owed) => *last = Some(now..now),
+            Some(last) if before.is_some() => *last = last.start..now,
+            last => *last = None,
+        }
+    }
+
     fn update_partners(&mut self, entry: &GroupEntry, addr: &Addr, watch: &Watch) {
         let new = watch.facts().filter(|facts| facts.replication_id != self.group_history);
         if let Some(facts) = new.filter(|facts| entry.has_history(&facts.replication_id)) {

@@ -21,11 +21,6 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// Whether this answer has a mark that the earlier ones did not have, so that it may be from another process.
-    pub(super) fn is_new_in(&self, facts: &Facts) -> bool {
-        !facts.has_run_id() && facts.run_id.is_some() && facts.run_id != self.last
-    }
-
     /// Takes the mark out of the answer to a probe. Returns whether it has changed.
     pub(super) fn take_from(&mut self, now: Time, facts: &mut Facts) -> bool {
         let text = if facts.has_run_id() { None } else { facts.run_id.take() };

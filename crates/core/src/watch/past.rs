@@ -6,6 +6,7 @@ use super::Watch;
 use crate::addr::Addr;
 use crate::formats::time_to_end_copy;
 use crate::instance::{Facts, Link, ReplicationId, Role};
+use crate::policy::Policy;
 use crate::time::Time;
 use crate::view::How;
 
@@ -138,8 +139,8 @@ impl Watch {
     }
 
     /// Whether its silence may only mean that it is giving up a stalled copy, in order to change its role.
-    pub(crate) fn may_be_ending_copy(&self, now: Time) -> bool {
-        let is_in_time = |(at, block)| now.since(at) < block;
+    pub(crate) fn may_be_ending_copy(&self, now: Time, policy: &Policy) -> bool {
+        let is_in_time = |(at, block)| (policy.promote_timeout / 2..block).contains(&now.since(at));
         self.past.has_unfinished_copy
             && self.how != How::Refusing
             && self.last_reply.zip(self.facts().and_then(time_to_end_copy)).is_some_and(is_in_time)

@@ -488,7 +488,8 @@ fn what_a_replica_has_loaded_from_another_server_counts_although_it_was_empty_be
 
 #[test]
 fn a_reboot_is_noticed_although_the_last_connection_had_no_mark() {
-    for first in [Some("first"), None] {
+    // A first mark may only have waited for the script of a client, which has then flushed the server.
+    for (first, master) in [(Some("first"), 2), (None, 1)] {
         let mut desk = Desk::new();
         for mark in [first, None] {
             desk.server(1).mark = mark;
@@ -499,27 +500,56 @@ fn a_reboot_is_noticed_although_the_last_connection_had_no_mark() {
         let server = desk.server(1);
         (server.mood, server.mark, server.offset) = (Mood::Serves, Some("second"), 3);
         desk.pass(1000);
-        assert_eq!(desk.master(), 2, "{first:?}");
+        assert_eq!(desk.master(), master, "{first:?}");
     }
+}
+
+/// This node follows, and learns that the copy of replica 2 is in this state.
+fn learn_of_copy(desk: &mut Desk, copy: Option<FullCopy>) {
+    let mut entry = desk.entry().clone();
+    entry.instances.get_mut(&addr(2)).expect("a replica").copy = copy;
+    let (expect, entry) = (desk.fleet.record().revision(&group()), Some(entry.into()));
+    let change = Change { group: group(), expect, what: String::new(), entry, history: None };
+    desk.handle(Event::Committed { id: None, changes: vec![change] });
+}
+
+fn follower() -> Desk {
+    let mut desk = Desk::new();
+    desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("other") }));
+    desk
 }
 
 #[test]
 fn the_next_leader_does_not_repeat_the_copies_that_it_saw_after_a_flush() {
-    let mut desk = Desk::new();
-    desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("other") }));
-    desk.server(1).offset = 3;
+    let mut desk = follower();
     // The other node is the first to see the flush, and gives only replica 2 its copy.
+    (desk.server(1).offset, desk.server(2).offset) = (3, 3);
     for copy in [Some(FullCopy::Owed), Some(FullCopy::Told), None] {
-        let mut entry = desk.entry().clone();
-        entry.instances.get_mut(&addr(2)).expect("a replica").copy = copy;
-        let (expect, entry) = (desk.fleet.record().revision(&group()), Some(entry.into()));
-        let change = Change { group: group(), expect, what: String::new(), entry, history: None };
-        desk.handle(Event::Committed { id: None, changes: vec![change] });
-        desk.server(2).offset = 3;
-        desk.pass(if copy == Some(FullCopy::Owed) { 1 } else { 3000 });
+        learn_of_copy(&mut desk, copy);
+        desk.pass(2000);
     }
     desk.kill(1);
     desk.lead();
     desk.pass(2000);
     assert_eq!((desk.master(), desk.copy(3).is_some()), (2, true));
+}
+
+#[test]
+fn a_copy_that_a_node_learns_of_late_may_be_from_before_the_flush() {
+    for has_seen_beginning in [true, false] {
+        let mut desk = follower();
+        if has_seen_beginning {
+            learn_of_copy(&mut desk, Some(FullCopy::Owed));
+        }
+        desk.pass(10_000);
+        desk.server(1).offset = 3;
+        desk.pass(5000);
+        for copy in [Some(FullCopy::Owed), Some(FullCopy::Told), None] {
+            learn_of_copy(&mut desk, copy);
+        }
+        desk.pass(100);
+        desk.lead();
+        desk.pass(500);
+        assert!(desk.copy(2).is_some(), "{has_seen_beginning}");
+    }
 }

@@ -261,3 +261,11 @@ fn that_wait_ends_when_the_candidate_dies_or_the_master_is_back() {
     desk.start(2);
     assert_eq!((desk.master(), desk.server(2).follows), (1, Some(1)));
 }
+
+#[test]
+fn a_candidate_that_answers_is_not_ending_its_copy() {
+    let mut desk = blocked_after_copy(VALKEY_9, true);
+    desk.server(2).mood = Mood::IsFull;
+    desk.pass(3000);
+    assert_eq!(desk.master(), 3);
+}

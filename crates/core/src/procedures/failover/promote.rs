@@ -344,7 +344,7 @@ fn is_worth_waiting(see: &See<'_>, saga: &Saga) -> bool {
         Contest { tried: &saga.attempts, left_out: &[&saga.target], ..see.contest_since_trouble() };
     let is_only_one = || see.is_up(&saga.target) && elect(&rest).chosen.is_none();
     let is_expected =
-        see.watches.get(&saga.target).is_some_and(|it| it.may_be_ending_copy(see.now));
+        see.watches.get(&saga.target).is_some_and(|it| it.may_be_ending_copy(see.now, &see.policy));
     needs_successor(see) && see.has_time_left() && (is_expected || is_only_one())
 }
 

@@ -105,8 +105,12 @@ impl CopiedAfterLoss {
 /// Whether an earlier leader gave an instance its copy after a flush. That leader may have seen the flush one probe earlier than
 /// this node, and would have repeated a copy from before it.
 fn has_copied_for_earlier_leader(see: &See<'_>, addr: &Addr, flushed_at: Time) -> bool {
+    let Some(copy) = see.members.last_copy(addr) else { return false };
+    // A node that catches up learns of all steps at once, and cannot tell when they were taken.
+    let is_dated = copy.end.since(copy.start) >= see.policy.copied_after / 2;
     flushed_at < see.term.since()
-        && see.members.owed_copy_since(addr, flushed_at - see.policy.check_interval)
+        && is_dated
+        && copy.start >= flushed_at - see.policy.check_interval
 }
 
 /// The mark of the process that took the last full copy of each instance.

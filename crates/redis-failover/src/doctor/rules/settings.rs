@@ -128,14 +128,17 @@ pub(super) fn scripts(case: &Case<'_>) -> Vec<Finding> {
             (answers.number(Parameter::ScriptTimeLimit)?, answers.name(Parameter::ScriptTimeLimit));
         // 0 is no limit.
         ((ms == 0 || ms >= down_ms) && !is_excluded(case, addr)).then(|| {
-            Finding::warning(
+            let advice = config_set_advice(addr, &name, &(down_ms / 2).to_string());
+            // Few scripts run that long.
+            Finding::new(
+                FindingSeverity::Info,
                 Code::ScriptLooksHung,
-                addr,
+                Some(addr),
                 format!(
                     "the group uses scripts, and {addr} has {name} {ms}: as a master it is replaced when a script runs for \
                      {down_ms} ms (max_down_time), and the writes of that script are lost"
                 ),
-                config_set_advice(addr, &name, &(down_ms / 2).to_string()),
+                format!("if a script may run that long: {advice}; other clients then get -BUSY instead of waiting"),
             )
         })
     })

@@ -787,7 +787,7 @@ fn a_script_that_would_look_like_a_hang_is_reported_if_the_group_has_scripts() {
     for limit in ["5000", "0"] {
         ward.set(1, Parameter::ScriptTimeLimit, limit);
         let found =
-            ward.assert_only(Code::ScriptLooksHung, FindingSeverity::Warning, Some("10.0.0.2:1"));
+            ward.assert_only(Code::ScriptLooksHung, FindingSeverity::Info, Some("10.0.0.2:1"));
         assert!(found.fix.contains("CONFIG SET lua-time-limit 1500"), "{}", found.fix);
     }
 }
@@ -801,5 +801,5 @@ fn modules_that_come_with_a_newer_server_are_not_to_be_loaded() {
     ward.answers(0).modules = Some(["vectorset".to_owned()].into());
     let found =
         ward.assert_only(Code::MissingModules, FindingSeverity::Warning, Some("10.0.0.2:1"));
-    assert!(found.fix.starts_with("upgrade it"), "{}", found.fix);
+    assert!(found.fix.starts_with("it is a part of Redis 8"), "{}", found.fix);
 }

@@ -44,9 +44,14 @@ pub(super) fn modules(case: &Case<'_>) -> Vec<Finding> {
         let missing = master.modules.as_ref()?.difference(answers.modules.as_ref()?);
         // Valkey 9.1 lists its Lua as a module. Older servers have it built in.
         let missing = Vec::from_iter(missing.filter(|name| *name != "lua"));
-        let fix = match missing.iter().any(|name| *name == "vectorset") {
-            true => "upgrade it, because vectorset is a part of Redis 8, and add other modules",
-            false => "add them",
+        let fix = match missing[..] {
+            [name] if name == "vectorset" => {
+                "it is a part of Redis 8: run that on every server before you store vector sets"
+            }
+            _ => {
+                "add them to its configuration file with loadmodule; if they were used, restart it without its data files, \
+                 so that it takes a full copy"
+            }
         };
         let missing = listed(&Vec::from_iter(missing.iter().map(|name| format!("{name:?}"))));
         (!missing.is_empty()).then(|| {
@@ -57,10 +62,7 @@ pub(super) fn modules(case: &Case<'_>) -> Vec<Finding> {
                     "{addr} lacks modules of the master ({missing}): it cannot replicate their data, and their commands fail \
                      after a failover"
                 ),
-                format!(
-                    "{fix} to its configuration file with loadmodule; if they were used, restart it without its data files, \
-                     so that it takes a full copy"
-                ),
+                fix,
             )
         })
     })

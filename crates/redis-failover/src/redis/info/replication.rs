@@ -116,6 +116,9 @@ impl<'a> ReplicationFields<'a> {
                     all.reports_good_replicas = true;
                     continue;
                 }
+                // Valkey 8 lists this connection without the address that its replica announces. But a replica that waits for its
+                // copy has no other, and a fence, which is reported first, is lowered for that.
+                _ if value.ends_with("type=rdb-channel") && !all.reports_good_replicas => continue,
                 _ if is_replica_field(key) => {
                     all.attached.extend(attached_replica(value));
                     continue;
@@ -359,8 +362,6 @@ fn attached_replica(value: &str) -> Option<(Addr, bool)> {
         match key {
             "ip" => host = Some(value),
             "port" => port = Some(value),
-            // The second connection of a copy does not have the address that its replica announces.
-            "type" if value == "rdb-channel" => return None,
             "state" => is_online = value == "online",
             "lag" => {
                 is_late = value.parse::<i64>().is_ok_and(|lag| !(0..=LAG_SECS_MAX).contains(&lag));
@@ -371,7 +372,7 @@ fn attached_replica(value: &str) -> Option<(Addr, bool)> {
     Some((addr(host?, port?)?, is_online && !is_late))
 }
 
-/// A replica is listed twice while its master still has its previous connection.
+/// A replica can be listed with two connections.
 fn distinct(replicas: impl Iterator<Item = Addr>) -> Vec<Addr> {
     let mut all: Vec<Addr> = replicas.collect();
     if all.len() > 1 {

@@ -359,6 +359,15 @@ fn replicas_that_cannot_be_read_are_skipped() {
 }
 
 #[test]
+fn a_fenced_master_lists_a_replica_that_waits_for_its_copy_on_a_second_channel() {
+    let text = b"role:master\r\nconnected_slaves:1\r\nmin_slaves_good_slaves:0\r\n\
+                 slave0:ip=10.0.0.3,port=6379,state=wait_bgsave,offset=0,lag=0,type=rdb-channel\r\nmaster_repl_offset:1\r\n";
+    let server = ServerInfo::parse(b"valkey_version:9.1.0\r\n").expect("it names a server");
+    let reply = replication(text, &server, None, Time::ZERO).expect("it is whole");
+    assert_eq!(replicas(&reply.facts), ["10.0.0.3:6379"]);
+}
+
+#[test]
 fn incomplete_or_invalid_replication_info_is_an_error() {
     for (text, sentence) in [
         ("".to_owned(), "INFO names no role"),
