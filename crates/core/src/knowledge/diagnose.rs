@@ -24,6 +24,11 @@ impl See<'_> {
         let (diagnosis, reason) = self.diagnose(dissent);
         let reason = if diagnosis == self.conclusion.diagnosis() {
             reason
+        } else if self.conclusion.diagnosis() == Diagnosis::Healthy
+            && self.record.roles_are_changing()
+        {
+            // The stored reason is as old as the diagnosis, and may name another master.
+            "the roles of its servers are being changed".to_owned()
         } else if self.conclusion.over_at().is_some() {
             format!("{}; this problem comes and goes", self.conclusion.reason())
         } else {

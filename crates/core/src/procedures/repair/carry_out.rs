@@ -48,7 +48,9 @@ impl Repair {
                 Some(since) if is_repaired(plan, target, since) => Ok(Next::Done),
                 Some(_) if is_replaced(see, target) => Err(replaced()),
                 Some(_) | None if see.now < deadline => Ok(Next::Wait),
-                Some(_) => Err(format!("there was no confirmation within {ms} ms")),
+                Some(_) => Err(format!(
+                    "there was no confirmation within {ms} ms, but the command may still take effect"
+                )),
                 None => Err("the command did not finish".to_owned()),
             };
         }

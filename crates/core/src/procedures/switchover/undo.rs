@@ -47,7 +47,7 @@ impl SwitchoverState {
         // A loading server accepts no commands, and is awaited: it may be the old master with all its data.
         let loads = see.master().is_some_and(|watch| watch.how() == How::Loading);
         if is_down(see, old) || see.is_unrelated(old) && !loads {
-            self.close(plan, End::Failed(format!("the old master {old} is gone")));
+            self.close(plan, End::Failed(format!("the old master {old} is down, or was replaced")));
         } else if self.restored {
             if self.ensure_released(plan) {
                 self.close(plan, describe_loss(see).map_or(End::Undone, End::Failed));
