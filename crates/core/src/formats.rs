@@ -3,8 +3,6 @@
 //! A copy is a dump file (RDB). A server refuses a format that it does not know, and most have deleted their data by then.
 //! Valkey refuses the formats that Redis has added since they diverged, and sends the common one to a replica that needs it.
 
-use std::time::Duration;
-
 use crate::flavor::Flavor;
 use crate::instance::Facts;
 
@@ -26,11 +24,10 @@ pub(crate) fn refuses_copy(reader: &Facts, of: &Facts) -> bool {
     format_of(reader).is_some_and(|known| format_of(of) > Some(known))
 }
 
-/// How long a server can block when it is told to give up a stalled copy; `None` if it does that at once. Since release 9, Valkey
-/// receives copies in a thread, and waits until that has stopped reading: up to twice its time limit of 5 s.
-pub(crate) fn time_to_end_copy(server: &Facts) -> Option<Duration> {
-    let has_thread = server.flavor == Flavor::Valkey && release(&server.version)? >= (9, 0);
-    has_thread.then_some(Duration::from_secs(11))
+/// Whether a server blocks when it is told to give up a stalled copy. Since release 9, Valkey receives copies in a thread, and
+/// waits until that has stopped reading.
+pub(crate) fn blocks_to_end_copy(server: &Facts) -> bool {
+    server.flavor == Flavor::Valkey && release(&server.version) >= Some((9, 0))
 }
 
 /// The format in which a server exchanges copies with any other, which is the newest that it reads.

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::See;
-use super::amounts::{EMPTY_SHARE, describe_keys, is_copy, is_less, is_negligible};
+use super::amounts::{EMPTY_SHARE, KEYS_MIN, describe_keys, is_copy, is_less, is_negligible};
 use super::elect::judge;
 use super::identity::same_process;
 use super::reign::Restarted;
@@ -159,6 +159,10 @@ impl See<'_> {
         let mut found = Comparison::default();
         for (addr, other) in self.others().filter(|(addr, _)| self.may_hold_group_data(addr)) {
             match self.compare(new, addr, other) {
+                Compared::NoMore if self.was_promoted_for_loss(new, addr, other) => {
+                    let why = "lacks the many writes that the master has accepted since";
+                    found.refused.push((addr, why.to_owned()));
+                }
                 Compared::NoMore => {}
                 Compared::Asked => ask.push(addr.clone()),
                 Compared::Uncounted => {
@@ -174,6 +178,16 @@ impl See<'_> {
             }
         }
         found
+    }
+
+    /// Whether a candidate that confirmed its promotion too late has the data that the master came back without. Unlike a
+    /// replica it does not copy the master by itself, so only a demotion would delete them.
+    fn was_promoted_for_loss(&self, new: &NewProcess<'_>, addr: &Addr, other: &Watch) -> bool {
+        let counts = new.watch.keys_least().zip(other.keys_now());
+        self.record.instances.get(addr).is_some_and(|known| known.abandoned.is_some())
+            && other.facts().is_some_and(|it| it.is_master() && !same_process(new.facts, it))
+            && counts
+                .is_some_and(|(least, theirs)| theirs >= KEYS_MIN && is_negligible(least, theirs))
     }
 
     /// The verdict while a master that has lost nearly all its data waits for instances that may still have them.

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use super::Watch;
 use crate::addr::Addr;
-use crate::formats::time_to_end_copy;
+use crate::formats::blocks_to_end_copy;
 use crate::instance::{Facts, Link, ReplicationId, Role};
-use crate::policy::Policy;
 use crate::time::Time;
 use crate::view::How;
 
@@ -138,12 +137,11 @@ impl Watch {
         self.past.unlinked_since
     }
 
-    /// Whether its silence may only mean that it is giving up a stalled copy, in order to change its role.
-    pub(crate) fn may_be_ending_copy(&self, now: Time, policy: &Policy) -> bool {
-        let is_in_time = |(at, block)| (policy.promote_timeout / 2..block).contains(&now.since(at));
+    /// Whether it may block when its role is changed, because it has to give up a stalled copy first.
+    pub(crate) fn may_be_ending_copy(&self) -> bool {
         self.past.has_unfinished_copy
             && self.how != How::Refusing
-            && self.last_reply.zip(self.facts().and_then(time_to_end_copy)).is_some_and(is_in_time)
+            && self.facts().is_some_and(blocks_to_end_copy)
     }
 
     /// Whether the instance already had its current role when it came back.

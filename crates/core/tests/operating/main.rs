@@ -17,6 +17,7 @@ mod pauses;
 mod replicas;
 mod reports;
 mod settings;
+mod slow_promotions;
 mod strangers;
 mod stuck;
 mod swapped;

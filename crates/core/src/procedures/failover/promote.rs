@@ -8,13 +8,19 @@ use crate::event::CommandResult;
 use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::contest::Contest;
-use crate::knowledge::elect::{IS_FLUSHED, elect, elect_successor};
+use crate::knowledge::elect::{IS_FLUSHED, elect, elect_successor, is_ahead};
 use crate::mutation::Mutation;
 use crate::plan::commands::Owner;
 use crate::plan::{Orders, Plan};
 use crate::policy::{OnFailedFailover, Policy};
 use crate::record::{Attempt, GroupEntry, Outcome, Saga, Status};
 use crate::time::Time;
+use crate::view::Death;
+use crate::watch::Watch;
+
+/// How long a candidate may be silent because of its promotion. It saves its role on a disk that can be slow, and Valkey needs up
+/// to 10 s to give up a stalled copy.
+const BLOCKED_MAX: Duration = Duration::from_secs(11);
 
 /// How far the promotion of a candidate is.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +64,12 @@ impl Failover {
                 && self.confirm_death(plan, saga)
                 && self.confirm_data(plan, saga)
             {
+                if self.candidate == Candidate::Untouched && has_obeyed_late(see, target) {
+                    // Another promotion would block it as long as the first, so its role is only read.
+                    self.candidate.forget();
+                    self.resolve_earlier_promotion(plan, saga);
+                    return;
+                }
                 plan.note_step("promote_sent", target, None);
                 self.send_promotion(
                     plan,
@@ -255,7 +267,7 @@ impl Failover {
             format!("{next} instead of {target} in {} under epoch {}", see.name, entry.epoch);
         saga.history.epoch = entry.epoch;
         saga.history.ranking = election.ranking;
-        saga.history.bytes_possibly_lost = election.behind_bytes;
+        saga.history.bytes_possibly_lost = election.behind_bytes.max(lead_over(see, target, &next));
         (saga.target_run_id, saga.target) = (see.run_id_of(&next), next);
         plan.propose(what, GroupEntry { saga: Some(saga), ..entry }, None);
     }
@@ -337,15 +349,36 @@ fn is_in_flight(orders: &Orders) -> bool {
     orders.commands.is_pending(|owner| owner == Owner::Failover)
 }
 
-/// Whether a slow candidate is kept: it is up and there is no other one, or its delay is expected and the next one would have it
-/// too. A failover that ends without a master needs a person, and costs more than the wait.
+/// Whether a slow candidate is kept. A failover that ends without a master needs a person, and one to a replica with less data
+/// loses writes: both cost more than the wait.
 fn is_worth_waiting(see: &See<'_>, saga: &Saga) -> bool {
+    let (target, watch) = (&saga.target, see.watches.get(&saga.target));
     let rest =
-        Contest { tried: &saga.attempts, left_out: &[&saga.target], ..see.contest_since_trouble() };
-    let is_only_one = || see.is_up(&saga.target) && elect(&rest).chosen.is_none();
-    let is_expected =
-        see.watches.get(&saga.target).is_some_and(|it| it.may_be_ending_copy(see.now, &see.policy));
-    needs_successor(see) && see.has_time_left() && (is_expected || is_only_one())
+        Contest { tried: &saga.attempts, left_out: &[target], ..see.contest_since_trouble() };
+    let silence = see.now.since(watch.and_then(Watch::last_reply).unwrap_or(Time::ZERO));
+    let may_be_blocked = (see.policy.promote_timeout / 2..BLOCKED_MAX).contains(&silence);
+    let is_better_than_next = match elect(&rest).chosen {
+        // The next one would block too.
+        _ if may_be_blocked && watch.is_some_and(Watch::may_be_ending_copy) => true,
+        Some(next) => may_be_blocked && see.is_up(target) && is_ahead(&rest, target, &next),
+        None => {
+            see.is_up(target) || may_be_blocked && watch.and_then(Watch::death) == Some(Death::Hung)
+        }
+    };
+    is_better_than_next && needs_successor(see) && see.has_time_left()
+}
+
+/// Whether the candidate was given up earlier, and has become a master since.
+fn has_obeyed_late(see: &See<'_>, target: &Addr) -> bool {
+    see.record.instances.get(target).is_some_and(|known| known.abandoned.is_some())
+        && see.watches.current_master(target).is_some_and(Facts::takes_writes)
+}
+
+/// How many bytes of possible writes a candidate that is given up has, and the next one lacks.
+fn lead_over(see: &See<'_>, given_up: &Addr, next: &Addr) -> Option<u64> {
+    let (had, has) = (see.facts_of(given_up)?, see.facts_of(next)?);
+    let lead = had.offset.checked_sub(has.offset).filter(|lead| *lead > 0)?;
+    (had.replication_id == has.replication_id).then(|| see.manners().possibly_written(lead))
 }
 
 /// Whether the recorded master still has to be replaced. If it is back with its data, a promotion would discard its new writes.
