@@ -21,8 +21,9 @@ use common::{Cluster, Daemon, Group, PATIENCE, Server, ServerKind, Writer, wait_
 const NODES: usize = 3;
 /// After this number of decisions, no leader has the one before them in its log any more.
 const FORGOTTEN_AFTER: usize = 1300;
-/// With so many groups, each paused with a reason of 1,000 bytes, a snapshot needs more than one chunk of 1 MB.
-const BALLAST_GROUPS: usize = 1100;
+/// With so many groups, each paused with a reason that is stored in 2,000 bytes, a snapshot needs more than one chunk of 1 MB.
+/// Probing twice as many takes both cores of a small machine, because the nodes are not optimised.
+const BALLAST_GROUPS: usize = 550;
 /// Without optimisation, the first release needs over a second to send a chunk on a slow machine. With the default times it
 /// loses its leadership meanwhile, and begins the snapshot again.
 const SLOW_ELECTIONS: [&str; 2] = ["-raft_election_min_ms=2000", "-raft_election_max_ms=3000"];
@@ -123,7 +124,7 @@ impl Upgrade {
         let ballast = format!("masters={ballast}");
         let pause = |reason: &str| json!({ "reason": reason }).to_string();
         self.change(leader, "POST", "/master", &ballast);
-        let long = "x".repeat(1000);
+        let long = "\"".repeat(1000);
         self.change(leader, "POST", "/v1/pause", &pause(&long));
         for number in 0..=FORGOTTEN_AFTER {
             self.change(leader, "POST", &format!("{path}/pause"), &pause(&reason(number)));
@@ -135,8 +136,10 @@ impl Upgrade {
         let stored =
             std::fs::read(self.cluster.data_dir(node).join("record.log")).expect("a store");
         assert!(memmem::find(&stored, first.as_bytes()).is_none(), "it got no snapshot");
+        assert!(stored.len() > 2000 * BALLAST_GROUPS, "the snapshot fits into one chunk");
         let view = self.cluster.node(node).get("/v1/groups").json;
-        let has_reason = |group: &&Value| group["status_reason"].to_string().contains(&long);
+        let has_reason =
+            |group: &&Value| group["status_reason"].as_str().is_some_and(|it| it.contains(&long));
         let groups = view["groups"].as_array().expect("a list");
         assert_eq!(groups.iter().filter(has_reason).count(), BALLAST_GROUPS);
         self.change(node, "DELETE", "/master", &ballast);
