@@ -157,11 +157,18 @@ impl See<'_> {
     /// Compares each other instance. Adds those whose key count has to be read to `ask`.
     fn compare_all(&self, new: &NewProcess<'_>, ask: &mut Vec<Addr>) -> Comparison<'_> {
         let mut found = Comparison::default();
+        let is_held = matches!(self.reign.restarted(), Some(Restarted::Held(_)));
         for (addr, other) in self.others().filter(|(addr, _)| self.may_hold_group_data(addr)) {
             match self.compare(new, addr, other) {
                 Compared::NoMore if self.was_promoted_for_loss(new, addr, other) => {
                     let why = "lacks the many writes that the master has accepted since";
                     found.refused.push((addr, why.to_owned()));
+                }
+                // It blocks again, as when the operator has chosen it. The wait for absent instances may have ended long ago.
+                Compared::Absent | Compared::Uncounted
+                    if is_held && self.was_promoted_for_loss(new, addr, other) =>
+                {
+                    found.refused.push((addr, "does not answer".to_owned()));
                 }
                 Compared::NoMore => {}
                 Compared::Asked => ask.push(addr.clone()),

@@ -64,12 +64,6 @@ impl Failover {
                 && self.confirm_death(plan, saga)
                 && self.confirm_data(plan, saga)
             {
-                if self.candidate == Candidate::Untouched && has_obeyed_late(see, target) {
-                    // Another promotion would block it as long as the first, so its role is only read.
-                    self.candidate.forget();
-                    self.resolve_earlier_promotion(plan, saga);
-                    return;
-                }
                 plan.note_step("promote_sent", target, None);
                 self.send_promotion(
                     plan,
@@ -267,7 +261,7 @@ impl Failover {
             format!("{next} instead of {target} in {} under epoch {}", see.name, entry.epoch);
         saga.history.epoch = entry.epoch;
         saga.history.ranking = election.ranking;
-        saga.history.bytes_possibly_lost = election.behind_bytes.max(lead_over(see, target, &next));
+        saga.history.bytes_possibly_lost = election.behind_bytes.max(lost_with(see, open, &next));
         (saga.target_run_id, saga.target) = (see.run_id_of(&next), next);
         plan.propose(what, GroupEntry { saga: Some(saga), ..entry }, None);
     }
@@ -358,6 +352,8 @@ fn is_worth_waiting(see: &See<'_>, saga: &Saga) -> bool {
     let silence = see.now.since(watch.and_then(Watch::last_reply).unwrap_or(Time::ZERO));
     let may_be_blocked = (see.policy.promote_timeout / 2..BLOCKED_MAX).contains(&silence);
     let is_better_than_next = match elect(&rest).chosen {
+        // The next one copies a master without data within seconds.
+        Some(_) if see.unsettled_restart().is_some() => false,
         // The next one would block too.
         _ if may_be_blocked && watch.is_some_and(Watch::may_be_ending_copy) => true,
         Some(next) => may_be_blocked && see.is_up(target) && is_ahead(&rest, target, &next),
@@ -368,17 +364,12 @@ fn is_worth_waiting(see: &See<'_>, saga: &Saga) -> bool {
     is_better_than_next && needs_successor(see) && see.has_time_left()
 }
 
-/// Whether the candidate was given up earlier, and has become a master since.
-fn has_obeyed_late(see: &See<'_>, target: &Addr) -> bool {
-    see.record.instances.get(target).is_some_and(|known| known.abandoned.is_some())
-        && see.watches.current_master(target).is_some_and(Facts::takes_writes)
-}
-
-/// How many bytes of possible writes a candidate that is given up has, and the next one lacks.
-fn lead_over(see: &See<'_>, given_up: &Addr, next: &Addr) -> Option<u64> {
-    let (had, has) = (see.facts_of(given_up)?, see.facts_of(next)?);
-    let lead = had.offset.checked_sub(has.offset).filter(|lead| *lead > 0)?;
-    (had.replication_id == has.replication_id).then(|| see.manners().possibly_written(lead))
+/// How many bytes are lost if `next` replaces the candidate, which has at least as many; `None` if no loss is known.
+fn lost_with(see: &See<'_>, saga: &Saga, next: &Addr) -> Option<u64> {
+    let (had, has) = (see.facts_of(&saga.target)?, see.facts_of(next)?);
+    let lead = see.manners().possibly_written(had.offset.checked_sub(has.offset)?);
+    let lost = lead + saga.history.bytes_possibly_lost.unwrap_or(0);
+    (had.replication_id == has.replication_id && lost > 0).then_some(lost)
 }
 
 /// Whether the recorded master still has to be replaced. If it is back with its data, a promotion would discard its new writes.
