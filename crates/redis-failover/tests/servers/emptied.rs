@@ -340,7 +340,8 @@ fn the_other_replica_does_not_wait_for_the_full_copy_of_the_emptied_master() {
 fn no_replica_is_promoted_that_copied_the_empty_master_while_a_hook_ran() {
     let mut group = filled(ServerKind::Redis, 2, &Options::new());
     let name = group.master.addr();
-    let hook = Script::new("until [ -e go ]; do kill -0 $PPID || exit; sleep 0.01; done");
+    // After a short hook the candidate is not read again, and on a busy machine a reading counts for longer.
+    let hook = Script::new("sleep 1; until [ -e go ]; do kill -0 $PPID || exit; sleep 0.01; done");
     let flag = hook.flag("before_failover_script");
     let daemon = guard(
         &group,
