@@ -74,7 +74,10 @@ impl GroupRecord {
         self.history.push(history);
         let count = self.history.iter().filter(|entry| is_event(entry) == event).count();
         let mut excess = count.saturating_sub(max);
-        if let Some(at) = self.first_repeated_failure().filter(|_| !event && excess > 0) {
+        if !event
+            && excess > 0
+            && let Some(at) = self.first_repeated_failure()
+        {
             self.history.remove(at);
             excess -= 1;
         }

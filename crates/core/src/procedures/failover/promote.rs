@@ -346,12 +346,15 @@ fn is_in_flight(orders: &Orders) -> bool {
 /// Whether a slow candidate is kept. A failover that ends without a master needs a person, and one to a replica with less data
 /// loses writes: both cost more than the wait.
 fn is_worth_waiting(see: &See<'_>, saga: &Saga) -> bool {
+    if !(needs_successor(see) && see.has_time_left()) {
+        return false;
+    }
     let (target, watch) = (&saga.target, see.watches.get(&saga.target));
     let rest =
         Contest { tried: &saga.attempts, left_out: &[target], ..see.contest_since_trouble() };
     let silence = see.now.since(watch.and_then(Watch::last_reply).unwrap_or(Time::ZERO));
     let may_be_blocked = (see.policy.promote_timeout / 2..BLOCKED_MAX).contains(&silence);
-    let is_better_than_next = match elect(&rest).chosen {
+    match elect(&rest).chosen {
         // The next one copies a master without data within seconds.
         Some(_) if see.unsettled_restart().is_some() => false,
         // The next one would block too.
@@ -360,8 +363,7 @@ fn is_worth_waiting(see: &See<'_>, saga: &Saga) -> bool {
         None => {
             see.is_up(target) || may_be_blocked && watch.and_then(Watch::death) == Some(Death::Hung)
         }
-    };
-    is_better_than_next && needs_successor(see) && see.has_time_left()
+    }
 }
 
 /// How many bytes are lost if `next` replaces the candidate, which has at least as many; `None` if no loss is known.
